@@ -49,8 +49,8 @@ pub const PACKET: usize = 1514;
 pub const SERIAL: usize = 1300;
 /// Heartbeats waiting to be sent: one for each path. More means that the caller does not drain.
 pub const HEARTBEATS: usize = 8;
-/// Echo requests of one target that are still waiting for an answer.
-pub const ECHOES: usize = 8;
+/// Echo requests of one target that are still waiting for an answer. Behind a flood, it may take seconds.
+pub const ECHOES: usize = 128;
 
 /// ARP or NDP probes of one search (RFC 5227, PROBE_NUM).
 pub const PROBES: u8 = 3;

@@ -1,7 +1,7 @@
 //! `cargo xtask COMMAND`: the entry point for all development tasks.
 //!
 //! Owns only the command line; each command has its own module. `sim`, `model` and `bench` are in
-//! the program `xtask-analysis`, so that a first `cargo xtask lab` does not wait for them to compile.
+//! programs of their own, so that a first `cargo xtask lab` does not wait for them to compile.
 
 mod binaries;
 mod changes;
@@ -47,7 +47,7 @@ enum Command {
     Site,
 }
 
-/// Arguments that `xtask-analysis` reads, `--help` included.
+/// Arguments that another program reads, `--help` included.
 #[derive(clap::Args)]
 #[command(disable_help_flag = true)]
 struct Forwarded {
@@ -61,7 +61,8 @@ fn main() -> ExitCode {
     finish(match cli.command {
         Command::Image(args) => image::run(&args, &tools),
         Command::Lab(args) => lab::run(&args, &tools),
-        Command::Bench(_) | Command::Sim(_) | Command::Model(_) => forward(),
+        Command::Bench(_) => forward("xtask-analysis", "test"),
+        Command::Sim(_) | Command::Model(_) => forward("xtask-proof", "proof"),
         Command::Check(args) => check::run(&args),
         Command::Test(args) => test::run(&args, &tools),
         Command::Package => dist::package(&tools),
@@ -72,11 +73,10 @@ fn main() -> ExitCode {
     })
 }
 
-/// Replaces this process by `xtask-analysis`, with the same arguments. The profile `test` has the
-/// optimised engine.
-fn forward() -> Result {
+/// Replaces this process by the program of a package, with the same arguments.
+fn forward(package: &str, profile: &str) -> Result {
     let error = kodo_program::cargo()
-        .args(["run", "--profile", "test", "--package", "xtask-analysis", "--manifest-path"])
+        .args(["run", "--profile", profile, "--package", package, "--manifest-path"])
         .arg(workspace().join("Cargo.toml"))
         .arg("--")
         .args(std::env::args_os().skip(1))

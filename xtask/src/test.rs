@@ -124,8 +124,9 @@ const PARTS: &[Part] = &[
     part("release", Needs::Hours, Work::Release),
     part("old-suite", Needs::Hours, Work::Program("image combinations", &["--ignored"])),
     part("soak", Needs::Hours, Work::Program(SOAK, &["--ignored"])),
-    part("seeds", Needs::Hours, Work::Xtask("sim --seeds 1000")),
+    part("seeds", Needs::Hours, Work::Xtask("sim --minutes 60")),
     part("canaries", Needs::Hours, Work::Xtask("sim --canaries")),
+    part("whole-model", Needs::Hours, Work::Xtask("model")),
     part("deep-model", Needs::Hours, Work::Xtask("model --deep")),
     part("model-canaries", Needs::Hours, Work::Xtask("model --canaries")),
 ];

@@ -95,6 +95,7 @@ fn witness(reachable: bool, since: Option<u64>, word: WitnessWord) -> WitnessSta
         address: "192.168.0.5".try_into().unwrap(),
         reachable,
         since: since.map(Now::from_millis),
+        slow: None,
         life: reachable.then_some(0x0123_4567_89ab_cdef),
         word,
         holder: None,
@@ -115,6 +116,17 @@ fn a_witness_that_answers_is_no_concern() {
         json!({"address": "192.168.0.5", "reachable": true, "since_ms": 1500,
                "life": "0123456789abcdef", "word": "taken", "holder": "node1"})
     );
+}
+
+#[test]
+fn slow_witness_and_unmet_peer_are_concerns_with_a_remedy() {
+    let mut status = healthy();
+    let slow = Some(Now::from_millis(120));
+    status.witness = Some(WitnessStatus { slow, ..witness(true, Some(1), WitnessWord::Idle) });
+    assert!(seen(&status).concerns[0].contains("answers after 120 ms"));
+    status.holdup = Some(kodo_engine::surface::Holdup::UnmetPeer);
+    status.nodes[1].role = kodo_node::status::NodeRole::Dead;
+    assert!(seen(&status).concerns[0].contains("`kodo fence node2 off --file FILE`"));
 }
 
 /// Makes a machine outside the cluster answer for the address of www.

@@ -46,6 +46,8 @@ impl From<&status::Status> for Status {
                 timeout_ms: ms(*granted),
             }),
             gate: if node.gate { Gate::Kernel } else { Gate::None },
+            holdup: node.holdup.map(Into::into),
+            lease_margin_ms: node.lease_margin.map(ms),
             maintenance: node.maintenance,
             nodes: (0..).map(NodeId).zip(&node.nodes).map(nodes).collect(),
             groups: node.groups.iter().enumerate().map(groups).collect(),
@@ -117,6 +119,7 @@ impl From<&status::WitnessStatus> for Witness {
             reachable: witness.reachable,
             since_ms: witness.since.map(ms),
             life: witness.life.map(|life| format!("{life:016x}")),
+            slow_round_trip_ms: witness.slow.map(ms),
             word: match witness.word {
                 status::WitnessWord::None => WitnessWord::None,
                 status::WitnessWord::Idle => WitnessWord::Idle,

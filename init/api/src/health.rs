@@ -13,7 +13,9 @@ pub fn judge(status: &mut Status) {
     let mut concerns = Vec::new();
     let mut notes = Vec::new();
     let own = &status.node;
-    if status.view.is_none() {
+    if let Some(text) = crate::holdup::concern(status) {
+        concerns.push(Reason::NoQuorum.of("", text));
+    } else if status.view.is_none() {
         let why = "it has just booted, has no quorum, or was excluded by the others";
         concerns.push(Reason::NoQuorum.of("", format!("{own} is not a cluster member: {why}")));
     }
@@ -173,8 +175,8 @@ fn witness(witness: &Witness) -> Option<String> {
         }
         WitnessWord::WaitTooLong => Some(format!(
             "the witness {address} never votes for this cluster: its --hold-off is too short"
-        )),
-        _ => None,
+)),
+_ => witness.slow_round_trip_ms.map(|round_trip| format!("the witness {address} answers after {round_trip} ms, too late to keep a lease if a node fails: use a closer witness, or a longer `deadtime`")),
     }
 }
 

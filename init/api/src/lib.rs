@@ -13,6 +13,7 @@ mod files;
 mod filter;
 mod from_node;
 mod health;
+mod holdup;
 mod image;
 #[cfg(feature = "json")]
 mod json;
@@ -43,6 +44,7 @@ pub use filter::{
     FILTER, FILTER_TRIAL, Filter, FilterDrop, FilterRule, FilterSummary, ForwardedTable,
 };
 pub use health::{judge, load_concerns};
+pub use holdup::Holdup;
 pub use image::{
     ACTIVE_ROLLBACK, Defect, IMAGE, IMAGE_CLEAR, IMAGE_DIFF, IMAGE_REBOOT, IMAGE_START, NETWORK,
     Rollback, Slots, Trial,
@@ -150,6 +152,13 @@ pub struct Status {
     /// The mechanism that silences the VIPs of this node when it is stuck.
     #[serde(default)]
     pub gate: Gate,
+    /// What keeps this node from taking over from missing nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub holdup: Option<Holdup>,
+    /// The least time that was left of this node's lease in the last five to ten minutes. Absent if it
+    /// held no group then, or if its lease never expires.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub lease_margin_ms: Option<u64>,
     /// Whether maintenance is on: the cluster starts, stops and moves nothing.
     #[serde(default)]
     pub maintenance: bool,
@@ -428,6 +437,9 @@ pub struct Witness {
     pub life: Option<String>,
     /// The last answer of the witness.
     pub word: WitnessWord,
+    /// The round trip to the witness, only while it is too long to sustain a lease.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub slow_round_trip_ms: Option<u64>,
     /// The node that has the witness's grant.
     pub holder: Option<String>,
 }

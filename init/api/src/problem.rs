@@ -48,7 +48,7 @@ macro_rules! reasons {
 }
 
 reasons! {
-    /// This node is not a member.
+    /// This node is not a member, or may not take over from missing nodes.
     NoQuorum,
     /// Maintenance is on.
     Maintenance,

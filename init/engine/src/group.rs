@@ -85,8 +85,12 @@ pub(crate) struct Group {
     pub(crate) obeyed: u64,
     /// The epoch of the last fulfilled preference that the group has left since.
     pub(crate) left: u64,
-    /// When it last moved because of reachability.
-    pub(crate) moved_at: Option<Now>,
+    /// When it last moved because of reachability, and for how long it must not do so again.
+    pub(crate) damping: Option<(Now, Now)>,
+    /// Its last tenure here ended only because the lease expired.
+    pub(crate) is_interrupted: bool,
+    /// Until then its services keep running, in case the lease returns.
+    pub(crate) suspended_until: Option<Now>,
     /// The peer's tenure against which it was kept, so that this is logged once.
     pub(crate) kept: Option<(u64, NodeId)>,
     /// This node's watchdog does not keep the bound of a guarded group, and that was logged.
@@ -126,7 +130,9 @@ impl Group {
             known: [0; limits::NODES],
             obeyed: 0,
             left: 0,
-            moved_at: None,
+            damping: None,
+            is_interrupted: false,
+            suspended_until: None,
             kept: None,
             unguarded: false,
             unplaced: false,

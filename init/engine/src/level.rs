@@ -20,6 +20,8 @@ impl Event {
             | Event::Stopped { .. }
             | Event::Recovered { .. }
             | Event::Kept { .. }
+            | Event::Resumed { .. }
+            | Event::Unmet { off: true, .. }
             | Event::CopyOld { yes: false, .. }
             | Event::Commanded { .. }
             | Event::Restored { .. }
@@ -89,6 +91,9 @@ impl Event {
             | Event::CopyAlone { .. }
             | Event::Fencing { .. }
             | Event::Fenced { .. }
+            | Event::Unmet { .. }
+            | Event::Abstains { .. }
+            | Event::Overridden { .. }
             | Event::ImageFile
             | Event::Disk { .. }
             | Event::Rejected { .. }

@@ -59,11 +59,21 @@ pub const PING_SILENCE: u32 = 4;
 /// Once heartbeats have been getting lost for this long, extra ones go on until none was lost for
 /// as long. They hide most losses, so a few calm seconds say nothing about the network.
 pub const LASTING_LOSS: Now = Now::from_secs(60);
-/// Deadtimes between two moves of one group for reachability alone.
+/// Replaces [`PING_SILENCE`] while a flood arrives, behind which most answers are lost.
+pub const FLOODED_SILENCE: Now = Now::from_secs(30);
+/// Deadtimes between two moves of one group for reachability alone. Doubles with each move.
 pub const DAMPING: u32 = 10;
 /// No group fails back to a node that lost its clients within as many deadtimes, or within this
 /// time: a loose cable flaps no faster because deadtime is short.
 pub const STEADY: Now = Now::from_secs(5);
+/// The longest damping. A group that has stayed for twice its damping begins with the first one again.
+pub const DAMPING_LONGEST: Now = Now::from_secs(60);
+/// Deadtimes for which services keep running behind closed gates, in case the lease returns.
+pub const SUSPENSION: u32 = 3;
+/// The smallest lease margin is remembered for at least this long, so that a scraper sees it.
+pub const MARGIN_WINDOW: Now = Now::from_secs(300);
+/// How long the witness must be slow before that is reported.
+pub const WITNESS_SLOW: Now = Now::from_secs(5);
 /// How long readings must be bad before they are reported. A burst does not count.
 pub const ILL_AFTER: Now = Now::from_secs(10);
 /// How long readings must be good before the node is trusted again. So a node whose readings flap
@@ -115,6 +125,10 @@ pub const RETRY_LONGEST: Now = Now::from_secs(120);
 /// How long a node without groups waits before it switches a silent one off. That one may be alive
 /// and do the same, which takes a slow management controller several seconds.
 pub const FENCE_WAIT: Now = Now::from_secs(10);
+/// How long even the active node waits before it fences, so that a hiccup costs no power cycle.
+pub const FENCE_GRACE: Now = Now::from_secs(1);
+/// Time between two queries whether a node is off.
+pub const POWER_AGAIN: Now = Now::from_secs(5);
 /// Time between two attempts to switch a node off.
 pub const FENCE_AGAIN: Now = Now::from_secs(30);
 /// Time after which a copy that still asks gets its answer again.

@@ -252,6 +252,15 @@ impl Registers {
         self.groups[..self.count].iter().position(|known| *known == tag).map(GroupId::from_index)
     }
 
+    /// Whether an operator has set this register to another value here.
+    pub(crate) fn contradicts_own(&self, register: &Register) -> bool {
+        let is_operators = register.key != Key::File;
+        is_operators
+            && self
+                .find(register.key)
+                .is_some_and(|own| own.here && own.register.value != register.value)
+    }
+
     /// Orders written here in this incarnation that no newer one replaced.
     pub(crate) fn made_here(&self) -> Vec<Register, { limits::REGISTERS }> {
         let here = self.table.iter().filter(|entry| entry.here);

@@ -6,14 +6,24 @@
 //! Where members answer each other's heartbeats, answers have odd numbers and other heartbeats even
 //! ones. An answer is not answered.
 
+use core::hash::{Hash, Hasher};
+
 use crate::limits;
 use crate::types::Now;
 
 /// Send times of the newest [`limits::SENT`] heartbeats.
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug)]
 pub(crate) struct Sends {
     times: [Now; limits::SENT],
     last: u64,
+}
+
+/// Leaves out the part of the ring that was never used.
+impl Hash for Sends {
+    fn hash<H: Hasher>(&self, to: &mut H) {
+        let used = slot(self.last.min(limits::SENT as u64 - 1));
+        (self.last, &self.times[..=used]).hash(to);
+    }
 }
 
 impl Sends {

@@ -7,6 +7,7 @@ use heapless::Vec;
 use serde::{Deserialize, Serialize};
 
 use crate::limits;
+use crate::operator::Key;
 use crate::placement::Reasons;
 use crate::table::Block;
 use crate::types::{BootId, GroupId, NodeId, NodeSet, Now, PathId, ResourceId};
@@ -37,6 +38,8 @@ pub enum Effect {
     Gate(ResourceId, Now),
     /// Switch a node off. Pass the result to [`crate::Engine::handle_fenced`].
     Fence(NodeId),
+    /// Find out whether a node is off. Pass the result to [`crate::Engine::handle_power`].
+    QueryPower(NodeId),
     /// The copy here may mark the other one as outdated and accept writes alone.
     GoAlone(ResourceId),
     /// Write this to the state partition, over the older of its two slots. Report the result to
@@ -85,6 +88,8 @@ pub enum Report {
     StopFailed,
     /// It ran and failed. Its supervisor restarts it in place.
     Failed,
+    /// It was killed to end its role in time, which is no failure. Its supervisor restarts it in place.
+    Deposed,
     /// It failed and was restarted in place; it runs again.
     Recovered,
     /// A machine outside the cluster uses its address. It is not active here until that ends.
@@ -128,6 +133,18 @@ pub enum Bar {
     Watchdog,
     /// The other copy of its data may be newer. Lasts until the copies are in sync.
     Copy,
+}
+
+/// Why this node may not start groups, although nodes are missing.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "kebab-case")]
+pub enum Holdup {
+    /// It has no lease.
+    Quorum,
+    /// Its peer is not fenced yet.
+    Fencing,
+    /// It does not fence a peer that it has not met since its boot.
+    UnmetPeer,
 }
 
 /// An operator's order.
@@ -305,8 +322,17 @@ pub enum Event {
     /// This node's tenure names the peer's as superseded: it keeps the group and announces it
     /// again.
     Kept { group: GroupId, from: NodeId },
-    /// The lease ended: neither a peer nor the arbiter renewed it.
-    LeaseEnded { peer: Option<Now>, ping: Option<Now> },
+    /// The lease ended: neither a peer nor the arbiter renewed it. `late` is the longest time within
+    /// that lease for which this loop did not run.
+    LeaseEnded { peer: Option<Now>, ping: Option<Now>, late: Now },
+    /// The lease is back, and no other node has taken the group meanwhile.
+    Resumed { group: GroupId, epoch: u64 },
+    /// This node can run no group, so it leaves the witness's vote to a silent peer.
+    Abstains { peer: NodeId },
+    /// Whether a peer is off that was not met since this node's boot.
+    Unmet { peer: NodeId, off: bool },
+    /// A setting that was made here lost against one that was made while the nodes were apart.
+    Overridden { key: Key, by: NodeId },
     /// A resource ran and failed. With the number of failures on this node.
     Failed { resource: ResourceId, failures: u8, threshold: u8 },
     /// A failed resource runs again in place.

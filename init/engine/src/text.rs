@@ -6,7 +6,8 @@ mod verdict;
 
 use core::fmt::{Result, Write};
 
-use crate::config::Config;
+use crate::config::{Config, SplitBrain};
+use crate::operator::Key;
 use crate::placement::Reasons;
 use crate::surface::{
     Cause, Command, DiskTrouble, Event, Evidence, Fatal, Gone, Health, PathState, Reason, Reject,
@@ -271,7 +272,7 @@ impl<W: Write> Text<'_, W> {
                 self.node(from)?;
                 self.put(" gives way; announcing again")
             }
-            Event::LeaseEnded { peer, ping } => {
+            Event::LeaseEnded { peer, ping, late } => {
                 self.put("the lease expired: ")?;
                 match peer {
                     Some(silent) => {
@@ -281,7 +282,46 @@ impl<W: Write> Text<'_, W> {
                     }
                     None => self.put("no heartbeat received")?,
                 }
-                self.ping(ping)
+                self.ping(ping)?;
+                if late.is_zero() {
+                    return self
+                        .put("; this node ran on time, so the network or another node was late");
+                }
+                self.put("; this node was ")?;
+                self.ms(late)?;
+                self.put(" late")
+            }
+            Event::Resumed { group, epoch } => {
+                self.group(group)?;
+                write!(self.out, ": resuming, because no other node has taken over (epoch {epoch})")
+            }
+            Event::Abstains { peer } => {
+                self.node(peer)?;
+                self.put(" is silent; this node can start no group, so it does not request the witness's vote: see `kodo status`")
+            }
+            Event::Unmet { peer, off: true } => {
+                self.node(peer)?;
+                self.put(" is powered off: this node starts without it")
+            }
+            Event::Unmet { peer, off: false } => {
+                self.node(peer)?;
+                self.put(" has not joined since this node booted, and may be serving: it is not fenced. If it is not serving, run `kodo fence ")?;
+                self.node(peer)?;
+                self.put(" off --file FILE`")
+            }
+            Event::Overridden { key, by } => {
+                self.put(match key {
+                    Key::Standby(_) | Key::Quarantine(_) => "a `kodo standby` or `online`",
+                    Key::Prefer(_) => "a `kodo move`",
+                    Key::Maintenance => "a `kodo maintenance`",
+                    Key::Unmanaged(_) => "a `kodo manage` or `unmanage`",
+                    Key::File | Key::Cleanup(_) | Key::Mark(_) => "a command",
+                })?;
+                self.put(" on this node was overridden by one given to ")?;
+                self.node(by)?;
+                self.put(
+                    " while the nodes were apart: check `kodo status`, and repeat it if necessary",
+                )
             }
             Event::Failed { resource, failures, threshold } => {
                 self.resource(resource)?;
@@ -365,6 +405,10 @@ impl<W: Write> Text<'_, W> {
             Event::CopyOld { group, yes: false } => {
                 self.group(group)?;
                 self.put(": the local replica is usable")
+            }
+            Event::CopyWaits { group, .. } if self.config.split_brain == SplitBrain::Fence => {
+                self.group(group)?;
+                self.put(": the other replica is unreachable; writes are paused until its node answers or is fenced")
             }
             Event::CopyWaits { group, left } => {
                 self.group(group)?;

@@ -102,6 +102,10 @@ pub enum EventKind {
     Recovered,
     /// The periodic message of a healthy cluster. It is only sent, and never logged.
     AllWell,
+    /// This node did not run for the duration.
+    Stalled,
+    /// This node's lease has expired; the duration is how late the node itself was.
+    LeaseExpired,
     /// Any other line, and kinds that only a newer node knows.
     #[default]
     #[serde(other)]
@@ -142,9 +146,16 @@ impl Node {
                 Fact { duration: evidence.silent, ..with(bare(EventKind::NodeDead), peer) }
             }
             Event::Fenced { peer, off: true } => with(bare(EventKind::NodeFenced), peer),
+            Event::Stalled { gap } => Fact { duration: Some(gap), ..bare(EventKind::Stalled) },
+            Event::LeaseEnded { late, .. } => {
+                Fact { duration: Some(late), ..bare(EventKind::LeaseExpired) }
+            }
+            Event::Resumed { group, .. } => of_group(EventKind::GroupStarting, group),
             Event::Left => bare(EventKind::NodeLeft),
             Event::View { .. } => bare(EventKind::View),
-            Event::NoQuorum { .. } | Event::NoEvidence { .. } => bare(EventKind::NoQuorum),
+            Event::NoQuorum { .. } | Event::NoEvidence { .. } | Event::Abstains { .. } => {
+                bare(EventKind::NoQuorum)
+            }
             Event::Path { peer, path, state: PathState::Up } => {
                 with(of_path(EventKind::PathUp, path), peer)
             }

@@ -169,6 +169,10 @@ pub enum Input<'a> {
     Hold(VolumeId, bool),
     /// Result of [`Output::Fence`]: whether the node is off for certain.
     Fenced(NodeId, bool),
+    /// Result of [`Output::QueryPower`]: whether the node is off for certain.
+    Power(NodeId, bool),
+    /// The answer to [`Output::CountFrames`].
+    Frames(Port, u64),
     /// An operator's request from the admin child. The node answers with [`Output::Reply`].
     Operator(Token, Request),
     /// A new cluster file, arranged by [`Config::assign_slots`] after the running one. The node keeps it
@@ -244,6 +248,10 @@ pub enum Output {
     Disconnect(u128),
     /// Switch this node off. Answer with [`Input::Fenced`].
     Fence(NodeId),
+    /// Query this node's power. Answer with [`Input::Power`].
+    QueryPower(NodeId),
+    /// Read how many frames a port has received. Answer with [`Input::Frames`], if that is known.
+    CountFrames(Port),
     /// The copy of this volume here may mark the other one as outdated and accept writes alone. The
     /// answer to [`CopyStatus::asks`].
     GoAlone(VolumeId),

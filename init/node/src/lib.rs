@@ -10,6 +10,7 @@ extern crate alloc;
 pub mod config;
 mod departure;
 pub mod fact;
+mod flood;
 mod hold;
 pub mod io;
 pub mod limits;

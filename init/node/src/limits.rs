@@ -59,3 +59,6 @@ const _: () =
 const _: () = assert!(SLOT >= kodo_engine::limits::STATE, "a slot holds a table");
 const _: () = assert!(LOG_PAGE <= LOG_RING, "a page comes from the ring");
 const _: () = assert!(ILLNESS + 40 <= LOG_TEXT, "a log line says it whole");
+/// More frames a second than this on a port count as a flood. An emulated node is saturated by a few
+/// thousand.
+pub const FLOOD: u128 = 500;

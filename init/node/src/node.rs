@@ -18,6 +18,7 @@ use kodo_resource::volume::{self, Volume};
 
 use crate::config::{Config, Wire};
 use crate::departure::{Departure, Hindrance, PendingHalt};
+use crate::flood::Meter;
 use crate::hold::Hold;
 use crate::io::{
     ActError, Action, CopyStatus, Drill, Halt, Input, Line, Output, Port, Token, Unserved,
@@ -62,6 +63,7 @@ pub struct Node {
     pub(crate) delayed_stops: [Option<DelayedStop>; limits::SERVICES],
     pub(crate) neighbours: Neighbours,
     pub(crate) routing: Routing,
+    pub(crate) meter: Meter,
     /// The VIPs that were removed here, and may have left connections behind. One bit each.
     pub(crate) abandoned: u128,
     /// Token of the latest probe of each service, until it is answered.
@@ -103,6 +105,7 @@ impl Node {
             delayed_stops: [None; limits::SERVICES],
             neighbours: [[None; limits::PORTS]; kodo_engine::limits::NODES],
             routing: Routing::new(),
+            meter: Meter::default(),
             abandoned: 0,
             probes: [None; limits::SERVICES],
             answer: None,
@@ -159,6 +162,8 @@ impl Node {
             Input::Volume(volume, facts) => self.volume_facts(volume, facts),
             Input::Hold(volume, wanted) => self.hold(volume, wanted),
             Input::Fenced(node, off) => self.engine.handle_fenced(now, node, off),
+            Input::Power(node, off) => self.engine.handle_power(now, node, off),
+            Input::Frames(port, frames) => self.handle_frames(port, frames),
             Input::Operator(token, request) => self.request(token, request),
             Input::Stage(token, next) => self.stage(token, next),
             Input::Watchdog { granted, name } => {
@@ -235,10 +240,18 @@ impl Node {
                     return Some(output);
                 }
             } else if !self.advance_holds() {
-                return self
-                    .poll_routing()
-                    .or_else(|| self.poll_disconnect())
-                    .or_else(|| self.poll_operator());
+                // One by one, because an output is large, and a chain of options would copy it at each link.
+                for poll in [
+                    Node::poll_routing,
+                    Node::poll_disconnect,
+                    Node::poll_meter,
+                    Node::poll_operator,
+                ] {
+                    if let Some(output) = poll(self) {
+                        return Some(output);
+                    }
+                }
+                return None;
             }
         }
     }
@@ -271,6 +284,7 @@ impl Node {
         self.engine.handle_timer(self.now);
         self.check_departure();
         self.defend_vips();
+        self.watch_floods();
     }
 
     /// Passes a health reading on. Keeps its reason only if the reading is at least as bad as the
@@ -357,6 +371,7 @@ impl Node {
             Effect::Announce(resource) => self.announce(resource),
             Effect::Gate(resource, until) => self.move_gate(resource, until),
             Effect::Fence(node) => return Some(Output::Fence(node)),
+            Effect::QueryPower(node) => return Some(Output::QueryPower(node)),
             Effect::GoAlone(resource) => return self.go_alone(resource),
             Effect::Persist(serial, table) => return Some(Output::Persist(serial, table)),
             Effect::FeedWatchdog => {

@@ -34,6 +34,8 @@ pub(crate) struct VipGate {
     until: Now,
     /// The node that shares the connections of the VIP, and until when.
     shared: Option<([u8; 6], Now)>,
+    /// That node is the previous holder. Then the sharing ends with the lease.
+    is_inherited: bool,
     /// The node that holds the VIP.
     holder: Option<[u8; 6]>,
     /// Whether its group has balancers.
@@ -87,15 +89,21 @@ impl Node {
         if was_open == opens {
             return;
         }
+        if opens {
+            // After a stall, clients may have asked for the VIP in vain.
+            self.announce(resource);
+        }
         let group = self.group_of(resource).filter(|id| self.may_overlap(*id));
         let other = group.and_then(|group| match opens {
             true => self.engine.predecessor(group),
             false => self.engine.successor(group),
         });
-        let known = self.gate && (opens || self.vips[n] == Vip::Up);
+        // A gate that opens again for a VIP that is up does not begin a move.
+        let known = self.gate && opens != (self.vips[n] == Vip::Up);
         let address = other.filter(|_| known).and_then(|node| self.address_of(node, index));
         let until = self.now + limits::HAND_OVER;
         self.gates[n].shared = address.map(|mac| (mac, until));
+        self.gates[n].is_inherited = opens;
         self.gates[n].balanced =
             self.group_of(resource).is_some_and(|group| self.config.balanced & (1 << group.0) != 0);
     }
@@ -103,12 +111,14 @@ impl Node {
     /// Stops a VIP: at once, or after the time for its connections.
     pub(crate) fn leave_vip(&mut self, index: VipIndex, reason: Reason) {
         let n = usize::from(index.0);
-        if self.is_anycast(index) {
-            // It serves until the routers have heard of the withdrawal.
-            let stays = is_planned(reason) && self.vips[n] == Vip::Up;
-            self.gates[n].shared = stays.then(|| ([0; 6], self.now + limits::HAND_OVER));
-        }
         let is_move = is_planned(reason) && self.vips[n] == Vip::Up;
+        let is_inherited = core::mem::take(&mut self.gates[n].is_inherited);
+        if is_move && self.is_anycast(index) {
+            // It serves until the routers have heard of the withdrawal.
+            self.gates[n].shared = Some(([0; 6], self.now + limits::HAND_OVER));
+        } else if !is_move || is_inherited {
+            self.gates[n].shared = None;
+        }
         if is_move {
             self.keep_route(index);
         }
@@ -265,7 +275,11 @@ impl Node {
                     Some((mac, _)) => Some(mac),
                     None => gate.holder.filter(|_| !open),
                 },
-                shared: shared.map_or(Now::ZERO, |(_, until)| until),
+                shared: match shared {
+                    Some((_, until)) if gate.is_inherited => until.min(gate.until),
+                    Some((_, until)) => until,
+                    None => Now::ZERO,
+                },
                 balanced: shared.is_some() && gate.balanced,
             };
             if passage != gate.passage {

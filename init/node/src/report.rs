@@ -47,6 +47,8 @@ impl Node {
             volumes: self.volume_status(),
             watchdog: self.watchdog.clone(),
             gate: self.gate,
+            holdup: self.engine.holdup(self.now),
+            lease_margin: self.engine.lease_margin(),
             illness: match self.engine.health(config.me) {
                 Health::Green => String::new(),
                 _ => self.illness.clone(),
@@ -66,6 +68,18 @@ impl Node {
     #[must_use]
     pub fn boot(&self) -> u64 {
         self.engine.boot_of(self.config.engine.me).map_or(0, |boot| boot.0)
+    }
+
+    /// The engine, for observers that cannot afford a whole status.
+    #[must_use]
+    pub fn engine(&self) -> &kodo_engine::Engine {
+        &self.engine
+    }
+
+    /// The state of each VIP.
+    #[must_use]
+    pub fn vips(&self) -> &[kodo_resource::vip::Vip] {
+        &self.vips[..self.config.netstack.vips.count()]
     }
 
     /// The engine's active configuration.
@@ -113,6 +127,7 @@ impl Node {
             reachable,
             since,
             life: client.life(),
+            slow: self.engine.slow_witness(self.now),
             word,
             holder,
         })

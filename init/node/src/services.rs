@@ -150,6 +150,10 @@ impl Node {
                 (service(index), Report::StartFailed)
             }
             Event::StopFailed(index) => (service(index), Report::StopFailed),
+            Event::Failed(index, FailedWhy::Deposed) => {
+                self.log_failure(index, "is restarted", FailedWhy::Deposed);
+                (service(index), Report::Deposed)
+            }
             Event::Failed(index, why) => {
                 self.log_failure(index, "failed and is restarted in place", why);
                 (service(index), Report::Failed)
@@ -206,6 +210,9 @@ impl Node {
             FailedWhy::NotReady => "not ready within its start timeout",
             FailedWhy::Probe => "its health check failed too often in a row",
             FailedWhy::Busy => "it showed no sign of work within its `busy_timeout`",
+            FailedWhy::Deposed => {
+                "it had to give up the primary role at once; this is not a failure"
+            }
             FailedWhy::Role => "its promotion or demotion failed",
         };
         let name = self.service_name(index);

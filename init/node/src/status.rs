@@ -7,7 +7,7 @@ use core::fmt::Write as _;
 use alloc::vec::Vec;
 use heapless::String;
 use kodo_engine::placement::{Nodes, State};
-use kodo_engine::surface::{Health, PathState};
+use kodo_engine::surface::{Health, Holdup, PathState};
 use kodo_engine::{NodeSet, Now};
 use serde::{Deserialize, Serialize};
 
@@ -60,6 +60,10 @@ pub struct Status {
     pub watchdog: Option<(Name, Now)>,
     /// Whether the kernel's gate is in place, which silences the VIPs of a stuck node.
     pub gate: bool,
+    /// What keeps this node from taking over from missing nodes.
+    pub holdup: Option<Holdup>,
+    /// The least time that was left of the lease lately.
+    pub lease_margin: Option<Now>,
     /// Why this node is ill. Empty if it is healthy.
     pub illness: String<{ limits::ILLNESS }>,
     /// Whether the public network is reachable, as far as known.
@@ -134,6 +138,8 @@ pub struct WitnessStatus {
     pub life: Option<u64>,
     /// Its latest answer.
     pub word: WitnessWord,
+    /// The round trip to it, if that is too long to sustain a lease.
+    pub slow: Option<Now>,
     /// The node that it speaks for.
     pub holder: Option<Name>,
 }

@@ -85,7 +85,9 @@ impl Vip {
             (Vip::Aside, Cue::Over | Cue::Taken | Cue::Changed(false)) => {
                 (Vip::Leaving, Step::Remove)
             }
-            (Vip::Leaving, Cue::Start) => {
+            // The removal may have succeeded late, so it is repeated to find out.
+            (Vip::Kept, Cue::Start) => (Vip::Removing(Outcome::Obstructed), Step::Remove),
+            (Vip::Leaving | Vip::Removing(_), Cue::Start) => {
                 *self = Vip::Removing(Outcome::Obstructed);
                 return None;
             }
@@ -111,9 +113,9 @@ impl Vip {
             // Removed even if it was never bound: this is cheap, and leaves no doubt.
             (
                 Vip::Down | Vip::Probing | Vip::Adding | Vip::Up | Vip::Kept | Vip::Aside,
-                Cue::Stop,
+                Cue::Stop | Cue::HandOver,
             ) => (Vip::Removing(Outcome::Stopped), Step::Remove),
-            (Vip::Removing(_) | Vip::Leaving, Cue::Stop) => {
+            (Vip::Removing(_) | Vip::Leaving, Cue::Stop | Cue::HandOver) => {
                 *self = Vip::Removing(Outcome::Stopped);
                 return None;
             }
@@ -142,6 +144,36 @@ mod tests {
 
     extern crate std;
     use std::{vec, vec::Vec};
+
+    #[test]
+    fn every_state_answers_every_start_and_stop() {
+        let removing =
+            [Outcome::Stopped, Outcome::StartFailed, Outcome::Obstructed].map(Vip::Removing);
+        let others =
+            [Vip::Down, Vip::Probing, Vip::Adding, Vip::Up, Vip::Kept, Vip::Aside, Vip::Leaving];
+        for state in others.into_iter().chain(removing) {
+            for (cue, due) in [
+                (Cue::Start, Outcome::Started),
+                (Cue::Stop, Outcome::Stopped),
+                (Cue::HandOver, Outcome::Stopped),
+            ] {
+                assert_eq!(outcome(state, cue), Some(due), "{cue:?} in {state:?}");
+            }
+        }
+    }
+
+    /// The report that follows from a cue if every pending step succeeds.
+    fn outcome(mut vip: Vip, cue: Cue) -> Option<Outcome> {
+        match (vip.step(cue), vip) {
+            (Some(Step::Announce), _) => Some(Outcome::Started),
+            (Some(Step::Yield), _) => Some(Outcome::Stopped),
+            (Some(Step::Report(reported)), _) => Some(reported),
+            (_, Vip::Probing) => outcome(vip, Cue::Free),
+            (_, Vip::Adding) => outcome(vip, Cue::Added(true)),
+            (_, Vip::Removing(_) | Vip::Leaving) => outcome(vip, Cue::Removed(true)),
+            _ => None,
+        }
+    }
 
     #[test]
     fn it_is_bound_only_when_free_and_reported_only_when_announced() {

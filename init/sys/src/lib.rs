@@ -16,6 +16,7 @@ pub mod cmdline;
 pub mod confine;
 pub mod conntrack;
 pub mod counting;
+pub mod delays;
 pub mod disk;
 pub mod efi;
 pub mod ethtool;

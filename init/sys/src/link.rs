@@ -120,6 +120,14 @@ fn info(kind: &str, data: &[u8]) -> Vec<u8> {
     attribute(IFLA_LINKINFO, &info.concat())
 }
 
+/// How many frames a link has received. `socket` is any socket of its network namespace. Unlike a
+/// netlink request, this does not wait for the RTNL lock.
+pub fn received(socket: impl std::os::fd::AsFd, index: u32) -> Option<u64> {
+    let name = rustix::net::netdevice::index_to_name(socket, index).ok()?;
+    let count = std::fs::read_to_string(format!("/sys/class/net/{name}/statistics/rx_packets"));
+    count.ok()?.trim().parse().ok()
+}
+
 /// A link changed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LinkChange {

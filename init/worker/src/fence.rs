@@ -5,7 +5,6 @@
 //! input, so this process is unprivileged. It knows the passwords of the controllers, but no cluster
 //! key. Each order has a thread of its own, because a controller may take its whole timeout.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
 use std::thread;
@@ -14,7 +13,7 @@ use std::time::Duration;
 use kodo_channel::Link;
 use kodo_engine::NodeId;
 use kodo_fence::levels::{self, Order, Step};
-use kodo_fence::{Device, Error, Permission};
+use kodo_fence::{Device, Error, Permission, Power};
 use kodo_processes::fence::{FencedNode, FromFence, ToFence};
 use kodo_sys::seqpacket::Channel;
 
@@ -42,39 +41,53 @@ fn serve(link: Link, interval: Duration) -> Outcome {
     let (setups, changed) = mpsc::channel();
     let checks = Arc::clone(&answers);
     thread::Builder::new().spawn(move || check_regularly(&changed, interval, &checks))?;
-    let mut under_way = BTreeSet::new();
+    let mut under_way = Vec::<ToFence>::new();
     let (ends, ended) = mpsc::channel();
     while let Some((request, _)) = requests.receive()? {
-        match request {
+        let (node, work): (_, fn(&Nodes, NodeId, &Channel)) = match request {
             ToFence::Setup(new) => {
                 nodes = Arc::new(new);
                 setups.send(Arc::clone(&nodes))?;
+                continue;
             }
-            ToFence::Off(node) => {
-                for node in ended.try_iter() {
-                    under_way.remove(&node);
-                }
-                // The engine asks again when an answer takes long. A second order could hit a
-                // machine that the first one has switched on again.
-                if !under_way.insert(node) {
-                    continue;
-                }
-                let ends = ends.clone();
-                let (nodes, answers) = (Arc::clone(&nodes), Arc::clone(&answers));
-                thread::Builder::new().spawn(move || {
-                    let result = carry_out(&nodes, node, Order::Off);
-                    let is_off = result.is_ok();
-                    send_answer(&answers, &FromFence::Off(node, result));
-                    if is_off && let Err(why) = carry_out(&nodes, node, Order::On) {
-                        send_answer(&answers, &FromFence::StaysOff(node, why));
-                    }
-                    // This fails only if the process is ending.
-                    let _ = ends.send(node);
-                })?;
-            }
+            ToFence::Off(node) => (node, power_cycle),
+            ToFence::Query(node) => (node, query),
+        };
+        for done in ended.try_iter() {
+            under_way.retain(|other| *other != done);
         }
+        // The engine asks again when an answer takes long. A second order could hit a machine that
+        // the first one has switched on again.
+        if under_way.contains(&request) {
+            continue;
+        }
+        under_way.push(request.clone());
+        let (ends, nodes, answers) = (ends.clone(), Arc::clone(&nodes), Arc::clone(&answers));
+        thread::Builder::new().spawn(move || {
+            work(&nodes, node, &answers);
+            // This fails only if the process is ending.
+            let _ = ends.send(request);
+        })?;
     }
     Err("PID 1 is gone".into())
+}
+
+fn power_cycle(nodes: &Nodes, node: NodeId, answers: &Channel) {
+    let result = carry_out(nodes, node, Order::Off);
+    let is_off = result.is_ok();
+    send_answer(answers, &FromFence::Off(node, result));
+    if is_off && let Err(why) = carry_out(nodes, node, Order::On) {
+        send_answer(answers, &FromFence::StaysOff(node, why));
+    }
+}
+
+fn query(nodes: &Nodes, node: NodeId, answers: &Channel) {
+    let power = levels::power(&levels::status(devices(nodes, node)));
+    send_answer(answers, &FromFence::Power(node, power == Some(Power::Off)));
+}
+
+fn devices(nodes: &Nodes, node: NodeId) -> &[Device] {
+    nodes.get(node.index()).map_or(&[], |node| &node.devices)
 }
 
 /// Sends a message to PID 1. Errors are ignored: if PID 1 is gone, the loop that receives its
@@ -88,7 +101,7 @@ fn send_answer(answers: &Channel, message: &FromFence) {
 
 /// Powers a node off or on. The error has the failure of each BMC.
 fn carry_out(nodes: &Nodes, node: NodeId, order: Order) -> Result<(), String> {
-    let devices = nodes.get(node.index()).map_or(&[][..], |node| &node.devices);
+    let devices = devices(nodes, node);
     let mut failed = Vec::new();
     match levels::carry_out(devices, order, |steps| failed.extend(failures(steps))) {
         true => Ok(()),

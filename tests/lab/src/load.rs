@@ -9,7 +9,6 @@ use std::sync::{Arc, Mutex};
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use kodo_sys::icmp::Echo;
 use rustix::event::{PollFd, PollFlags, Timespec, poll};
 use rustix::net::sockopt::{self, Timeout};
 use rustix::net::{AddressFamily, RecvFlags, SendFlags, SocketFlags, SocketType, ipproto};
@@ -220,25 +219,6 @@ impl Flood {
             while u64::from(self.sent - first) < due(start, per_second).min(count.into()) {
                 self.send_one();
             }
-        }
-    }
-
-    /// Sends so many packets at the pace of the node that answers `pings`, and leaves it a third of
-    /// its time. How many packets a second overload an emulated node depends on the host.
-    pub fn send_gently(&mut self, count: u32, pings: &Echo) {
-        const BURST: u32 = 50;
-        let mut answered = Instant::now();
-        for burst in (0..u16::MAX).cycle().take(count.div_ceil(BURST) as usize) {
-            let began = Instant::now();
-            for _ in 0..BURST {
-                self.send_one();
-            }
-            // The ping waits behind the burst.
-            match pings.ping(burst, 0, GIVE_UP) {
-                Ok(()) => answered = Instant::now(),
-                Err(error) => assert!(answered.elapsed() < 5 * GIVE_UP, "no ping passes: {error}"),
-            }
-            sleep(began.elapsed() / 2);
         }
     }
 

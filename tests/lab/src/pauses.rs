@@ -12,8 +12,8 @@ use kodo_qemu::Mark;
 use crate::Story;
 
 const LOOK: Duration = Duration::from_millis(5);
-/// Half of what the profile `prompt` tolerates.
-const PAUSE: Duration = Duration::from_millis(50);
+/// What the profile `prompt` must survive.
+const PAUSE: Duration = Duration::from_millis(100);
 /// The time after a pause in which nodes report its effects.
 const EFFECTS: Duration = Duration::from_millis(500);
 /// More pauses than this excuse nothing, because too little of a scenario would be judged.

@@ -29,11 +29,13 @@ pub enum Broken {
     OldCopy,
     /// Both copies of mirrored data accept writes.
     TwoCopies,
+    /// A cut alone made the standby power the serving node off.
+    HolderFenced,
 }
 
 impl Broken {
     /// All of them, with the promise that each one breaks.
-    pub const ALL: [(Broken, &'static str); 9] = [
+    pub const ALL: [(Broken, &'static str); 10] = [
         (Broken::TwoOwners, "one owner at a time"),
         (Broken::EarlyTakeover, "no takeover before its bound"),
         (Broken::LateYield, "an old owner gives way in time"),
@@ -43,6 +45,7 @@ impl Broken {
         (Broken::Panicked, "no assertion fails"),
         (Broken::OldCopy, "no old copy serves"),
         (Broken::TwoCopies, "one copy accepts writes"),
+        (Broken::HolderFenced, "a cut never fences the holder"),
     ];
 }
 
@@ -68,11 +71,15 @@ pub enum Mark {
     TookAlone = 128,
     /// A copy was brought up to date again.
     Resynced = 256,
+    /// A node was powered off by its peer.
+    Fenced = 512,
+    /// A group returned while its service still ran.
+    Returned = 1024,
 }
 
 impl Mark {
     /// All of them, with their names in the result table.
-    pub const ALL: [(Mark, &'static str); 9] = [
+    pub const ALL: [(Mark, &'static str); 11] = [
         (Mark::Takeover, "a takeover"),
         (Mark::Rejoined, "a heal"),
         (Mark::Rebooted, "a rejoin after a reboot"),
@@ -82,6 +89,8 @@ impl Mark {
         (Mark::WentAlone, "a copy that goes on alone"),
         (Mark::TookAlone, "a takeover of a copy"),
         (Mark::Resynced, "a resync"),
+        (Mark::Fenced, "a fencing"),
+        (Mark::Returned, "a move that is reversed"),
     ];
 }
 
@@ -310,7 +319,7 @@ impl Judge {
     }
 
     /// Updates the history at the end of a tick.
-    pub(crate) fn sum_up(state: &mut State, mended: bool, policy: Policy) {
+    pub(crate) fn sum_up(state: &mut State, mended: bool, setting: &Setting) {
         let State { now, nodes, judge, resizing, .. } = state;
         let members = resizing.map_or(nodes.len(), crate::resize::Resizing::members);
         for (n, node) in nodes.iter().enumerate() {
@@ -328,7 +337,7 @@ impl Judge {
         let picture = digest(&nodes.iter().map(picture).collect::<Vec<_>>());
         let same = picture == judge.picture;
         judge.picture = picture;
-        let calm = same && is_calm(&nodes[..members], mended, policy);
+        let calm = same && is_calm(&nodes[..members], mended, setting);
         judge.calm = if calm { (judge.calm + 1).min(CALM) } else { 0 };
         judge.mended_since = match judge.mended_since {
             _ if !mended => None,
@@ -355,9 +364,9 @@ fn picture(node: &Node) -> impl std::hash::Hash + use<> {
 }
 
 /// All running nodes are in one view, and one of them runs the group. Without faults it must be the
-/// preferred node, except where damping after a move for reachability delays the failback for
+/// preferred node, except after a planned move, or where damping after a move for reachability delays the failback for
 /// longer than a search can wait.
-fn is_calm(nodes: &[Node], mended: bool, policy: Policy) -> bool {
+fn is_calm(nodes: &[Node], mended: bool, setting: &Setting) -> bool {
     let running = || nodes.iter().filter(|node| node.runs());
     let view = |node: &Node| node.brain.as_ref().and_then(|brain| brain.engine.view());
     let one_view = running()
@@ -369,5 +378,7 @@ fn is_calm(nodes: &[Node], mended: bool, policy: Policy) -> bool {
         .brain
         .as_ref()
         .is_some_and(|brain| brain.engine.group(GROUP).state == RunState::Started);
-    one_view && up && (owner == 0 || !mended || policy == Policy::Ping)
+    one_view
+        && up
+        && (owner == 0 || !mended || setting.policy == Policy::Ping || setting.budget.moves > 0)
 }

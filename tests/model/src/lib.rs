@@ -11,6 +11,8 @@
 //! | `moves` | what the environment may do |
 //! | `world` | one tick: frames, timers, answers, stops |
 //! | `copies` | a mirrored disk |
+//! | `fence` | management controllers |
+//! | `service` | a service in a planned move |
 //! | `resize` | an operator who adds or removes a node |
 //! | `judge` | the promises |
 //! | `search` | the bridge to the checker |
@@ -18,10 +20,12 @@
 //! | `suite` | the models, quick and deep |
 
 mod copies;
+mod fence;
 mod judge;
 mod moves;
 mod resize;
 mod search;
+mod service;
 mod setting;
 mod state;
 mod story;
@@ -31,7 +35,7 @@ mod world;
 pub use judge::{Broken, Mark};
 pub use moves::Move;
 pub use resize::Resize;
-pub use search::{Outcome, Violation, search, walk};
+pub use search::{Outcome, Violation, search};
 pub use setting::{Budget, Cast, Pace, Policy, Setting, Shape, Start, shapes};
 pub use state::State;
 pub use story::{narrate, shrink};

@@ -7,7 +7,7 @@ use std::fmt;
 
 use crate::judge::CALM;
 use crate::setting::{NODES, Policy, Setting, Start, TICK};
-use crate::state::{State, Witness};
+use crate::state::{Cargo, Flight, State, Witness};
 
 /// The shortest time until the ping group may answer a node again. After a shorter loss the engine
 /// would see no gap; it documents two and a half heartbeats.
@@ -36,6 +36,8 @@ pub enum Move {
     Stall(usize),
     /// The witness's program is restarted.
     Restart,
+    /// An operator moves the group to a node.
+    Order(usize),
 }
 
 impl Setting {
@@ -93,6 +95,7 @@ impl Setting {
             .chain(pause)
             .chain(stall)
             .chain([Move::Restart])
+            .chain((0..self.nodes).map(Move::Order))
     }
 
     fn allows(&self, state: &State, step: Move) -> bool {
@@ -119,6 +122,7 @@ impl Setting {
             Move::Crash(n) => fault && left.crashes > 0 && nodes[n].brain.is_some(),
             Move::Pause(n) => fault && left.pauses > 0 && nodes[n].runs(),
             Move::Stall(n) => fault && left.stalls > 0 && nodes[n].runs(),
+            Move::Order(n) => left.moves > 0 && nodes[n].runs() && !nodes[n].acts,
             Move::Restart => fault && left.arbiter > 0 && state.witness.is_some(),
         }
     }
@@ -175,6 +179,10 @@ impl Setting {
                 left.faults -= 1;
                 left.crashes -= 1;
                 state.switch_off(n);
+            }
+            Move::Order(to) => {
+                left.moves -= 1;
+                state.flights.insert(0, Flight { at: now, to, what: Cargo::Order });
             }
             Move::Restart => {
                 left.faults -= 1;
@@ -236,6 +244,7 @@ impl fmt::Display for Move {
             Move::Crash(n) => write!(f, "node{} loses power", n + 1),
             Move::Pause(n) => write!(f, "node{} stands still, its clock too", n + 1),
             Move::Stall(n) => write!(f, "the loop of node{} stands still", n + 1),
+            Move::Order(n) => write!(f, "the group is moved to node{}", n + 1),
             Move::Restart => write!(f, "the witness is restarted"),
         }
     }

@@ -94,7 +94,7 @@ impl World<'_> {
     fn reboot(&mut self, n: usize, file: File) {
         self.store(n, file);
         self.state.switch_off(n);
-        (self.engines[n], self.state.nodes[n].boots_at) = (None, Some(self.state.now));
+        self.state.nodes[n].boots_at = Some(self.state.now);
     }
 
     fn order(&mut self, n: usize, command: Command) {

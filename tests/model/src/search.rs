@@ -3,8 +3,8 @@
 //! Owns the bridge to the checker. The search is depth first. A state contains an engine for each
 //! node, so only the states of the present path are kept, and a 64-bit fingerprint of the others.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU16, AtomicU64, Ordering};
+use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
 use stateright::{Checker, HasDiscoveries, Model, Property};
@@ -49,6 +49,29 @@ impl Searched {
         }
     }
 
+    /// Makes a move, and adds it to a history. After a tick, it goes on while the environment has no
+    /// choice, so that the engines are neither copied nor hashed in between.
+    fn advance(&self, mut state: State, step: Move, history: &mut Vec<Move>) -> State {
+        if step != Move::Tick {
+            history.push(step);
+            return self.setting.play(&state, step);
+        }
+        let (mut moves, mut marks) = (vec![step], 0);
+        while moves == [Move::Tick] {
+            history.append(&mut moves);
+            state = world::tick(&self.setting, state, None);
+            marks |= state.judge.marks;
+            self.counts.ticks.fetch_add(1, Ordering::Relaxed);
+            self.setting.moves(&state, &mut moves);
+        }
+        state.judge.marks = marks;
+        self.counts.longest.fetch_max(state.now / TICK, Ordering::Relaxed);
+        if let (Some(since), CALM) = (state.judge.mended_since, state.judge.calm) {
+            self.counts.slowest.fetch_max((state.now - since) / TICK, Ordering::Relaxed);
+        }
+        state
+    }
+
     pub(crate) fn begins(&self) -> &[State] {
         &self.begins
     }
@@ -79,7 +102,7 @@ fn begin(setting: &Setting, cast: &Cast, resizing: Option<Resizing>) -> State {
         }
         while state.judge.calm < CALM {
             assert!(state.judge.broken.is_none(), "a boot in peace: {:?}", state.judge.broken);
-            state = world::tick(setting, &state, None);
+            state = world::tick(setting, state, None);
         }
     }
     if let Some(resizing) = &mut state.resizing {
@@ -101,16 +124,7 @@ impl Model for Searched {
     }
 
     fn next_state(&self, state: &State, step: Move) -> Option<State> {
-        if step != Move::Tick {
-            return Some(self.setting.play(state, step));
-        }
-        let next = world::tick(&self.setting, state, None);
-        self.counts.ticks.fetch_add(1, Ordering::Relaxed);
-        self.counts.longest.fetch_max(next.now / TICK, Ordering::Relaxed);
-        if let (Some(since), CALM) = (next.judge.mended_since, next.judge.calm) {
-            self.counts.slowest.fetch_max((next.now - since) / TICK, Ordering::Relaxed);
-        }
-        Some(next)
+        Some(self.advance(state.clone(), step, &mut Vec::new()))
     }
 
     fn properties(&self) -> Vec<Property<Searched>> {
@@ -124,6 +138,7 @@ impl Model for Searched {
             always::<6>(),
             always::<7>(),
             always::<8>(),
+            always::<9>(),
             sometimes::<0>(),
             sometimes::<1>(),
             sometimes::<2>(),
@@ -133,6 +148,8 @@ impl Model for Searched {
             sometimes::<6>(),
             sometimes::<7>(),
             sometimes::<8>(),
+            sometimes::<9>(),
+            sometimes::<10>(),
         ]
     }
 }
@@ -162,8 +179,6 @@ pub struct Violation {
 /// The result of a search.
 #[derive(Clone, Debug)]
 pub struct Outcome {
-    /// States reached, including repeated ones.
-    pub states: usize,
     /// Distinct states.
     pub unique: usize,
     /// Ticks simulated.
@@ -192,32 +207,65 @@ impl Outcome {
     }
 }
 
-/// Follows one random history for each seed, for budgets that are too large to search.
-#[must_use]
-pub fn walk(setting: &Setting, mut seeds: std::ops::Range<u64>) -> Option<Violation> {
-    /// One step in so many is a fault or a repair.
-    const ODDS: usize = 8;
-    let model = Searched::new(setting);
-    seeds.find_map(|seed| {
-        let dice = |turn: usize, sides: usize| {
-            usize::try_from(crate::state::digest(&(seed, turn, sides))).unwrap_or(0) % sides
+/// Follows the random history of a seed, and adds the marks that it reaches.
+fn walk(model: &Searched, seed: u64, marks: &AtomicU16) -> Option<Violation> {
+    let dice = |turn: usize, sides: usize| {
+        usize::try_from(crate::state::digest(&(seed, turn, sides))).unwrap_or(0) % sides
+    };
+    // One step in so many is a fault or a repair. A calm cluster gets a fault at once.
+    let odds = 2 + dice(usize::MAX, model.setting.patience.into());
+    let begin = dice(usize::MAX, model.begins.len());
+    let (mut state, mut history) = (model.begins[begin].clone(), Vec::new());
+    loop {
+        let mut moves = Vec::new();
+        model.setting.moves(&state, &mut moves);
+        let step = match moves.last() {
+            None => break,
+            Some(Move::Tick) if dice(!history.len(), odds) != 0 => Move::Tick,
+            Some(_) => moves[dice(history.len(), moves.len())],
         };
-        let begin = dice(usize::MAX, model.begins.len());
-        let (mut state, mut history) = (model.begins[begin].clone(), Vec::new());
-        loop {
-            let mut moves = Vec::new();
-            setting.moves(&state, &mut moves);
-            let step = match moves.last() {
-                None => break,
-                Some(Move::Tick) if dice(history.len(), ODDS) != 0 => Move::Tick,
-                Some(_) => moves[dice(history.len(), moves.len())],
-            };
-            history.push(step);
-            state = model.next_state(&state, step)?;
+        state = model.advance(state, step, &mut history);
+        marks.fetch_or(state.judge.marks, Ordering::Relaxed);
+    }
+    let (_, promise) = Broken::ALL.iter().find(|known| Some(known.0) == state.judge.broken)?;
+    Some(Violation { promise, begin, history })
+}
+
+/// Follows so many random histories, and counts each as a state.
+fn walk_all(model: &Searched, walks: u64, threads: usize, limit: Option<Duration>) -> Outcome {
+    let (start, next, marks, found) =
+        (Instant::now(), AtomicU64::new(0), AtomicU16::new(0), OnceLock::new());
+    let work = || {
+        while found.get().is_none() && limit.is_none_or(|limit| start.elapsed() < limit) {
+            let seed = next.fetch_add(1, Ordering::Relaxed);
+            if seed >= walks {
+                break;
+            }
+            if let Some(violation) = walk(model, seed, &marks) {
+                found.get_or_init(|| violation);
+            }
         }
-        let (_, promise) = Broken::ALL.iter().find(|known| Some(known.0) == state.judge.broken)?;
-        Some(Violation { promise, begin, history })
-    })
+    };
+    std::thread::scope(|scope| {
+        for _ in 0..threads {
+            scope.spawn(work);
+        }
+    });
+    let (done, marks) = (next.into_inner().min(walks), marks.into_inner());
+    Outcome {
+        unique: usize::try_from(done).unwrap_or(usize::MAX),
+        ticks: model.counts.ticks.load(Ordering::Relaxed),
+        longest: model.counts.longest.load(Ordering::Relaxed),
+        slowest: model.counts.slowest.load(Ordering::Relaxed),
+        took: start.elapsed(),
+        finished: done == walks,
+        violation: found.into_inner(),
+        reached: Mark::ALL
+            .iter()
+            .map(|(mark, _)| *mark)
+            .filter(|mark| marks & *mark as u16 != 0)
+            .collect(),
+    }
 }
 
 /// Searches everything that a setting allows, or stops after `limit`. Calls `report` now and then
@@ -229,6 +277,9 @@ pub fn search(
     mut report: impl FnMut(usize),
 ) -> Outcome {
     let model = Searched::new(setting);
+    if let Some(walks) = setting.walks {
+        return walk_all(&model, walks, threads, limit);
+    }
     let counts = Arc::clone(&model.counts);
     let begins = model.begins.clone();
     let promises: std::collections::BTreeSet<&'static str> =
@@ -252,10 +303,13 @@ pub fn search(
         let path = found.get(name)?.clone();
         let first = path.clone().into_states();
         let begin = begins.iter().position(|begin| Some(begin) == first.first())?;
-        Some(Violation { promise: name, begin, history: path.into_actions() })
+        let (mut state, mut history) = (begins[begin].clone(), Vec::new());
+        for step in path.into_actions() {
+            state = checker.model().advance(state, step, &mut history);
+        }
+        Some(Violation { promise: name, begin, history })
     });
     Outcome {
-        states: checker.state_count(),
         unique: checker.unique_state_count(),
         ticks: counts.ticks.load(Ordering::Relaxed),
         longest: counts.longest.load(Ordering::Relaxed),

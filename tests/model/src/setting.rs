@@ -18,6 +18,8 @@ pub(crate) const GROUP: GroupId = GroupId(0);
 pub(crate) const HELD: ResourceId = ResourceId(0);
 /// The mirrored volume of the group, where it has one.
 pub(crate) const VOLUME: ResourceId = ResourceId(1);
+/// Its service, where operators move it.
+pub(crate) const SERVICE: ResourceId = ResourceId(2);
 /// Among [`Shape::links`]: the connection of the two copies.
 pub(crate) const REPLICATION: u16 = 1 << 15;
 
@@ -51,6 +53,8 @@ pub enum Policy {
     Witness,
     /// The part with more than half of the votes.
     Quorum,
+    /// The part that has powered the other one off.
+    Fence,
 }
 
 /// The clocks of a run. They differ in rate, and nodes send heartbeats at different times.
@@ -117,13 +121,15 @@ pub struct Budget {
     pub stalls: u8,
     /// Losses of the arbiter, and restarts of the witness.
     pub arbiter: u8,
+    /// Planned moves. They are no faults.
+    pub moves: u8,
 }
 
 impl fmt::Display for Budget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} faults", self.faults)?;
-        let kinds = [self.cuts, self.crashes, self.pauses, self.stalls, self.arbiter];
-        let names = ["cuts", "crashes", "pauses", "stalls", "arbiter"];
+        let kinds = [self.cuts, self.crashes, self.pauses, self.stalls, self.arbiter, self.moves];
+        let names = ["cuts", "crashes", "pauses", "stalls", "arbiter", "moves"];
         let allowed = kinds.iter().zip(names).filter(|(count, _)| **count > 0);
         for (n, (count, name)) in allowed.enumerate() {
             let sign = if n == 0 { ':' } else { ',' };
@@ -158,6 +164,8 @@ pub struct Setting {
     pub budget: Budget,
     /// Ticks until the environment must repair something or cause another fault.
     pub patience: u8,
+    /// Follow this many random histories, because there are too many to search all.
+    pub walks: Option<u64>,
 }
 
 impl Setting {
@@ -188,6 +196,7 @@ impl Setting {
     pub(crate) fn config(&self, me: usize) -> Config {
         let names = (0..self.nodes).map(|n| name(&format!("node{}", n + 1)));
         let all = NodeSet::first(self.nodes);
+        let has_service = self.budget.moves > 0;
         Config {
             cluster_id: CLUSTER,
             file_hash: 1,
@@ -201,6 +210,7 @@ impl Setting {
                 Policy::Ping => SplitBrain::PING,
                 Policy::Witness => SplitBrain::WITNESS,
                 Policy::Quorum => SplitBrain::QUORUM,
+                Policy::Fence => SplitBrain::Fence,
             },
             witness_key: (self.policy == Policy::Witness).then_some(WITNESS_KEY),
             witness_id: None,
@@ -214,24 +224,37 @@ impl Setting {
             }]
             .into_iter()
             .collect(),
-            resources: [("vip", Exclusivity::Gated), ("data", Exclusivity::Mirrored)]
-                .into_iter()
-                .take(1 + usize::from(self.mirrored))
-                .map(|(title, exclusivity)| Resource {
-                    name: name(title),
-                    exclusivity,
-                    spec_hash: 0,
-                    start_timeout: Duration::from_secs(5),
-                    stop_timeout: Duration::from_secs(5),
-                })
-                .collect(),
+            resources: [
+                ("vip", Exclusivity::Gated),
+                ("data", Exclusivity::Mirrored),
+                ("web", Exclusivity::Shared),
+            ]
+            .into_iter()
+            .take(if has_service { 3 } else { 1 + usize::from(self.mirrored) })
+            .map(|(title, exclusivity)| Resource {
+                name: name(title),
+                exclusivity,
+                spec_hash: 0,
+                start_timeout: Duration::from_secs(5),
+                // A frozen volume ends only by this, and the cluster must still settle in time.
+                stop_timeout: Duration::from_secs(3),
+            })
+            .collect(),
             groups: [Group {
                 failback: Failback::Auto,
                 failure_timeout: Duration::from_secs(60),
                 ..Group::new(
                     name("www"),
-                    self.mirrored.then_some(VOLUME).into_iter().chain([HELD]).collect(),
-                    ranked(all.len(), &all.iter().collect::<Vec<_>>()),
+                    self.mirrored
+                        .then_some(VOLUME)
+                        .into_iter()
+                        .chain(has_service.then_some(SERVICE))
+                        .chain([HELD])
+                        .collect(),
+                    ranked(
+                        all.len(),
+                        &all.iter().take(if self.mirrored { 2 } else { NODES }).collect::<Vec<_>>(),
+                    ),
                 )
             }]
             .into_iter()

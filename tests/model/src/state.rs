@@ -4,7 +4,7 @@
 //! of everything that affects its decisions, and states are compared by digests.
 
 use std::hash::{Hash, Hasher};
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kodo_engine::surface::{CopyStatus, Report};
@@ -16,21 +16,30 @@ use crate::judge::Judge;
 use crate::setting::{Budget, HOLD_OFF, NODES};
 
 /// An engine between two ticks. `kodo_engine` defines what its hash covers.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct Brain {
     pub(crate) engine: Box<Engine>,
-    digest: u64,
+    digest: OnceLock<u64>,
 }
 
 impl Brain {
     pub(crate) fn new(engine: Box<Engine>) -> Brain {
-        Brain { digest: digest(&*engine), engine }
+        Brain { digest: OnceLock::new(), engine }
+    }
+
+    pub(crate) fn change(&mut self) -> &mut Engine {
+        self.digest.take();
+        &mut self.engine
+    }
+
+    fn digest(&self) -> u64 {
+        *self.digest.get_or_init(|| digest(&*self.engine))
     }
 }
 
 impl PartialEq for Brain {
     fn eq(&self, other: &Brain) -> bool {
-        self.digest == other.digest
+        self.digest() == other.digest()
     }
 }
 
@@ -38,7 +47,7 @@ impl Eq for Brain {}
 
 impl Hash for Brain {
     fn hash<H: Hasher>(&self, to: &mut H) {
-        to.write_u64(self.digest);
+        to.write_u64(self.digest());
     }
 }
 
@@ -179,6 +188,19 @@ pub(crate) enum Cargo {
         report: Outcome,
         life: u8,
     },
+    /// The same about the service.
+    Service(Outcome),
+    /// An operator moves the group to this node.
+    Order,
+    /// The node's controller powers it off, for that incarnation of its peer.
+    PowerOff {
+        life: u8,
+    },
+    /// The peer's controller confirms a power-off, or answers a query.
+    Fenced,
+    Power {
+        is_off: bool,
+    },
     /// The state of the node's copy of it.
     Copy {
         status: CopyStatus,
@@ -252,7 +274,8 @@ impl State {
         (node.brain, node.acts) = (None, false);
         (node.paused, node.stalled) = (None, false);
         node.inbox.clear();
-        self.flights.retain(|flight| flight.to != n);
+        self.flights
+            .retain(|flight| flight.to != n || matches!(flight.what, Cargo::PowerOff { .. }));
         if let Some(copies) = &mut self.copies {
             copies.forget(n);
         }

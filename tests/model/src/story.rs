@@ -86,7 +86,7 @@ fn replay(
         }
         state = if *step == Move::Tick {
             ticks += 1;
-            let next = world::tick(setting, &state, lines.as_mut());
+            let next = world::tick(setting, state.clone(), lines.as_mut());
             if let Some(lines) = lines {
                 let acts = (0..setting.nodes).filter(|n| next.nodes[*n].acts);
                 let names: Vec<String> = acts.map(|n| format!("node{}", n + 1)).collect();

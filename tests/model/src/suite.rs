@@ -26,6 +26,8 @@ pub fn quick() -> Vec<Setting> {
             shapes: replicated(),
             ..settled("pair-volume", Policy::Witness, budget(1, [1, 1, 0, 0, 1]))
         },
+        settled("pair-fence", Policy::Fence, budget(1, [1, 1, 0, 0, 0])),
+        settled("pair-move", Policy::Witness, Budget { moves: 1, ..budget(1, [1, 1, 0, 1, 0]) }),
         resizing("grow", Resize::Grow, false),
         resizing("shrink", Resize::Shrink, false),
         settled("three-quorum", Policy::Quorum, budget(1, [1, 1, 1, 1, 0])),
@@ -40,53 +42,60 @@ pub fn quick() -> Vec<Setting> {
     ]
 }
 
-/// The models of `cargo xtask model --deep`, which take hours.
+/// The models of `cargo xtask model --deep`, which take less than an hour together.
+///
+/// Each cluster is searched completely for one fault of any kind, with all clocks. Four faults have
+/// too many histories, so random walks sample them. [`quick`] has complete searches of two faults.
 #[must_use]
 pub fn deep() -> Vec<Setting> {
-    let casts = vec![Cast::EQUAL, Cast::SLOW_HOLDER, Cast::FAST_HOLDER];
-    let settled =
-        |name, policy, budget| Setting { casts: casts.clone(), budget, ..model(name, policy) };
-    let cold = |name, policy| Setting {
-        start: Start::Cold,
-        budget: budget(1, [1; 5]),
-        ..model(name, policy)
-    };
-    vec![
-        settled("pair-accept", Policy::Accept, budget(2, [2; 5])),
-        settled("pair-ping", Policy::Ping, budget(2, [2; 5])),
-        settled("pair-witness", Policy::Witness, budget(2, [2; 5])),
-        Setting {
-            pace: Pace::Prompt,
-            ..settled("pair-witness-prompt", Policy::Witness, budget(2, [2; 5]))
-        },
-        Setting {
-            pace: Pace::Prompt,
-            shapes: torn(3),
-            budget: budget(2, [2, 2, 0, 0, 0]),
-            ..model("three-quorum-prompt", Policy::Quorum)
-        },
-        Setting {
-            mirrored: true,
-            shapes: replicated(),
-            ..settled("pair-volume", Policy::Witness, budget(2, [2, 2, 0, 0, 2]))
-        },
+    let prompt = |name, policy| Setting { pace: Pace::Prompt, ..model(name, policy) };
+    let cold = |name, policy| Setting { start: Start::Cold, ..model(name, policy) };
+    let mirrored =
+        |name, policy| Setting { mirrored: true, shapes: replicated(), ..model(name, policy) };
+    let moved = |moves, setting| Setting { budget: Budget { moves, ..NOTHING }, ..setting };
+    let clusters = [
+        model("pair-accept", Policy::Accept),
+        model("pair-ping", Policy::Ping),
+        model("pair-witness", Policy::Witness),
+        model("pair-fence", Policy::Fence),
+        prompt("pair-ping-prompt", Policy::Ping),
+        prompt("pair-witness-prompt", Policy::Witness),
+        prompt("three-quorum-prompt", Policy::Quorum),
+        moved(2, model("pair-move", Policy::Witness)),
+        mirrored("pair-volume", Policy::Witness),
+        moved(1, mirrored("pair-volume-move", Policy::Witness)),
+        moved(1, mirrored("voter-volume-move", Policy::Quorum)),
         resizing("grow", Resize::Grow, true),
         resizing("shrink", Resize::Shrink, true),
         cold("pair-accept-boot", Policy::Accept),
         cold("pair-witness-boot", Policy::Witness),
-        // A third node multiplies the states, so there are two smaller models: one with all kinds
-        // of faults, but only cuts between pairs; and one with all cuts, but no other faults.
-        Setting {
-            shapes: torn(3),
-            budget: budget(2, [2, 2, 2, 2, 0]),
-            ..model("three-quorum", Policy::Quorum)
-        },
-        Setting {
-            budget: budget(2, [2, 0, 0, 0, 0]),
-            ..model("three-quorum-cuts", Policy::Quorum)
-        },
-    ]
+        Setting { shapes: torn(3), ..model("three-quorum", Policy::Quorum) },
+        model("three-quorum-cuts", Policy::Quorum),
+    ];
+    let both = |cluster: Setting| {
+        let with = |faults: u8, walks| {
+            // A pause of a replica's node that is shorter than a round trip goes unnoticed.
+            let pauses = if cluster.mirrored { 0 } else { faults };
+            let arbiter = if cluster.resize.is_some() { 0 } else { faults };
+            let budget = Budget {
+                moves: cluster.budget.moves,
+                ..budget(faults, [faults, faults, pauses, faults, arbiter])
+            };
+            let has_all_clocks = cluster.resize.is_none() && cluster.start == Start::Settled;
+            let casts = if has_all_clocks {
+                vec![Cast::EQUAL, Cast::SLOW_HOLDER, Cast::FAST_HOLDER]
+            } else {
+                vec![Cast::EQUAL]
+            };
+            Setting { budget, casts, walks, ..cluster.clone() }
+        };
+        [with(1, None), with(4, Some(WALKS))]
+    };
+    clusters.into_iter().flat_map(both).collect()
 }
+
+/// Random histories of each deep model.
+const WALKS: u64 = 10_000;
 
 /// A change of size with one fault: any if `is_deep`, else a node that crashes or is cut off.
 fn resizing(name: &'static str, direction: Resize, is_deep: bool) -> Setting {
@@ -100,7 +109,7 @@ fn resizing(name: &'static str, direction: Resize, is_deep: bool) -> Setting {
 const NOTHING: Budget = budget(0, [0; 5]);
 
 const fn budget(faults: u8, [cuts, crashes, pauses, stalls, arbiter]: [u8; 5]) -> Budget {
-    Budget { faults, cuts, crashes, pauses, stalls, arbiter }
+    Budget { faults, cuts, crashes, pauses, stalls, arbiter, moves: 0 }
 }
 
 /// A settled cluster with equal clocks and no faults.
@@ -120,7 +129,9 @@ fn model(name: &'static str, policy: Policy) -> Setting {
         casts: vec![Cast::EQUAL],
         shapes: shapes(nodes),
         budget: NOTHING,
-        patience: 12,
+        // Beyond the longest wait before a fencing.
+        patience: if policy == Policy::Fence { 220 } else { 12 },
+        walks: None,
     }
 }
 
@@ -137,10 +148,15 @@ impl Setting {
         if budget.crashes > 0 {
             marks.push(Mark::Rebooted);
         }
-        if self.policy != Policy::Accept {
+        if budget.moves > 1 {
+            marks.push(Mark::Returned);
+        }
+        if self.policy == Policy::Fence {
+            marks.push(Mark::Fenced);
+        } else if self.policy != Policy::Accept {
             marks.push(Mark::LeaseEnded);
         }
-        if budget.pauses > 0 {
+        if budget.pauses > 0 && self.policy != Policy::Fence {
             marks.push(Mark::Superseded);
         }
         if self.mirrored {

@@ -8,13 +8,14 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::sync::Arc;
 
 use kodo_engine::claims::Hold;
-use kodo_engine::surface::{Effect, Event};
+use kodo_engine::surface::{Command, Effect, Event};
 use kodo_engine::witness::{Codec, Word};
 use kodo_engine::{Engine, NodeId, PathId, ResourceId};
 
 use crate::judge::{Broken, Heard, Judge, Mark};
 use crate::setting::{
-    CLUSTER, GROUP, HELD, HOP, LINK, NODES, Policy, Setting, TICK, VOLUME, WITNESS_KEY, nanos,
+    CLUSTER, GROUP, HELD, HOP, LINK, NODES, Policy, SERVICE, Setting, TICK, VOLUME, WITNESS_KEY,
+    nanos,
 };
 use crate::state::{Brain, Cargo, Flight, Node, Outcome, State, boot_id};
 
@@ -29,14 +30,12 @@ pub(crate) type Tape<'a> = Option<&'a mut Vec<String>>;
 pub(crate) struct World<'a> {
     pub(crate) setting: &'a Setting,
     pub(crate) state: State,
-    /// Engines that this tick has changed.
-    pub(crate) engines: [Option<Box<Engine>>; NODES],
     tape: Tape<'a>,
 }
 
-/// The state one tick later.
-pub(crate) fn tick(setting: &Setting, state: &State, tape: Tape<'_>) -> State {
-    let mut world = World { setting, state: state.clone(), engines: [const { None }; NODES], tape };
+/// The state one tick later. An engine is large, so it is copied only if another state shares it.
+pub(crate) fn tick(setting: &Setting, state: State, tape: Tape<'_>) -> State {
+    let mut world = World { setting, state, tape };
     world.state.environment.next = 0;
     world.state.environment.idle = world.state.environment.idle.saturating_add(1);
     world.state.judge.marks = 0;
@@ -89,8 +88,7 @@ impl World<'_> {
     }
 
     pub(crate) fn engine(&self, n: usize) -> &Engine {
-        let resting = || self.state.nodes[n].brain.as_ref().map(|brain| &*brain.engine);
-        self.engines[n].as_deref().or_else(resting).expect("switched on")
+        &self.state.nodes[n].brain.as_ref().expect("switched on").engine
     }
 
     fn local(&self, n: usize) -> Duration {
@@ -125,6 +123,8 @@ impl World<'_> {
         self.engine(n).poll_deadline() <= self.local(n)
     }
 
+    /// Inlined, the engine on its stack would be probed page by page for every event.
+    #[inline(never)]
     fn boot(&mut self, n: usize) {
         let now = self.state.now;
         let node = &mut self.state.nodes[n];
@@ -142,6 +142,7 @@ impl World<'_> {
         let engine = Box::new(Engine::new(config, boot, boot.0, Duration::ZERO));
         self.state.nodes[n].brain = Some(Arc::new(Brain::new(engine)));
         self.input(n, |engine, now| engine.handle_carrier(now, LINK, true));
+        self.input(n, |engine, now| engine.handle_gate(now, true));
     }
 
     /// Delivers the messages that have arrived.
@@ -151,6 +152,9 @@ impl World<'_> {
             let Flight { to, what, .. } = self.state.flights.remove(index);
             if let Cargo::Question { from, bytes } = what {
                 self.ask(from, &bytes);
+            } else if let Cargo::PowerOff { life } = what {
+                self.say(to, || "is fenced".into());
+                self.power_off(to, life);
             } else if self.state.nodes[to].stands() {
                 self.state.nodes[to].inbox.push(what);
             } else if self.state.nodes[to].brain.is_some() {
@@ -227,7 +231,21 @@ impl World<'_> {
                     None => {}
                 }
                 self.perform(n, effects);
+                self.keep_returning_service(n);
             }
+            Cargo::Service(report) => {
+                self.input(n, |engine, now| engine.handle_report(now, SERVICE, report.report()));
+            }
+            Cargo::Order => self.input(n, |engine, now| {
+                // A refusal is as good a history as any.
+                let _ =
+                    engine.handle_command(now, Command::Move(GROUP, NodeId::from_index(n), false));
+            }),
+            Cargo::Fenced => self
+                .input(n, |engine, now| engine.handle_fenced(now, NodeId::from_index(1 - n), true)),
+            Cargo::Power { is_off } => self.input(n, |engine, now| {
+                engine.handle_power(now, NodeId::from_index(1 - n), is_off);
+            }),
             Cargo::Report { report, life } if life == lives => {
                 if report == Outcome::Stopped {
                     self.state.nodes[n].acts = false;
@@ -263,6 +281,7 @@ impl World<'_> {
             | Cargo::Volume { .. }
             | Cargo::Copy { .. }
             | Cargo::Pong { .. }
+            | Cargo::PowerOff { .. }
             | Cargo::Question { .. } => {}
         }
     }
@@ -274,24 +293,22 @@ impl World<'_> {
     }
 
     /// Gives an input to an engine. Returns the result, unless it panicked, and the effects.
-    fn give<T>(
+    pub(crate) fn give<T>(
         &mut self,
         n: usize,
         give: impl FnOnce(&mut Engine, Duration) -> T,
     ) -> (Option<T>, Vec<Effect>) {
         let local = self.local(n);
-        let taken = self.engines[n].take();
-        // An engine is large. The clone of its box is written in place, not through the stack.
-        let stored = || Some(self.state.nodes[n].brain.as_ref()?.engine.clone());
-        let mut engine = taken.or_else(stored).expect("a running node");
+        let engine =
+            Arc::make_mut(self.state.nodes[n].brain.as_mut().expect("a running node")).change();
         let mut effects = Vec::new();
         let work = AssertUnwindSafe(|| {
-            let result = give(&mut engine, local);
+            let result = give(engine, local);
             effects.extend(std::iter::from_fn(|| engine.poll_effect()));
             result
         });
         let result = catch_unwind(work).ok();
-        self.engines[n] = Some(engine);
+
         if result.is_none() {
             self.state.judge.breaks(Broken::Panicked);
             self.say(n, || "panics".into());
@@ -299,12 +316,14 @@ impl World<'_> {
         (result, effects)
     }
 
-    fn perform(&mut self, n: usize, effects: Vec<Effect>) {
+    pub(crate) fn perform(&mut self, n: usize, effects: Vec<Effect>) {
         for effect in effects {
             match effect {
                 Effect::Send(path, frame) => self.send(n, path, &frame),
                 Effect::Start(VOLUME, _) => self.mount(n),
                 Effect::Stop(VOLUME, _) => self.unmount(n),
+                Effect::Start(SERVICE, _) => self.fly(n, HOP, Cargo::Service(Outcome::Started)),
+                Effect::Stop(SERVICE, reason) => self.stop_service(n, reason),
                 Effect::GoAlone(_) => self.go_alone(n),
                 Effect::Start(resource, reason) => {
                     self.say(n, || format!("acts from now on ({reason:?})"));
@@ -320,7 +339,7 @@ impl World<'_> {
                         self.state.judge.resets(n, self.state.now);
                     }
                     self.state.switch_off(n);
-                    self.engines[n] = None;
+
                     return;
                 }
                 Effect::Log(event) => self.note(n, &event),
@@ -334,7 +353,8 @@ impl World<'_> {
                     assert_eq!(resource, HELD, "the address");
                     self.state.nodes[n].gate = nanos(until);
                 }
-                Effect::Fence(_) => unreachable!("no model fences"),
+                Effect::Fence(_) => self.fence(n),
+                Effect::QueryPower(_) => self.query_power(n),
                 Effect::Adopted(_)
                 | Effect::Prepare(_)
                 | Effect::Announce(_)
@@ -427,18 +447,13 @@ impl World<'_> {
         }
     }
 
-    /// Stores the changed engines at the end of the tick, and updates the judge.
+    /// Updates the judge at the end of the tick.
     fn rest(&mut self) {
-        for n in 0..self.state.nodes.len() {
-            if let Some(engine) = self.engines[n].take() {
-                self.state.nodes[n].brain = Some(Arc::new(Brain::new(engine)));
-            }
-        }
         let stands = self.state.nodes.iter().any(Node::stands);
         if self.state.environment.cut != 0 || stands {
             self.state.judge.parted(self.state.now);
         }
         let mended = self.setting.is_mended(&self.state);
-        Judge::sum_up(&mut self.state, mended, self.setting.policy);
+        Judge::sum_up(&mut self.state, mended, self.setting);
     }
 }

@@ -3,7 +3,7 @@
 
 use kodo_tests_model::{narrate, quick, search, shrink};
 
-/// These take minutes. They are left to the deep suite, whose models include them.
+/// These take minutes. They are left to `cargo xtask model`.
 const LARGEST: [&str; 2] = ["pair-ping", "three-quorum-torn"];
 
 #[test]
@@ -26,11 +26,13 @@ fn the_models_hold() {
 
 #[test]
 fn resizing_holds_for_200_seeds_with_three_faults() {
-    for mut setting in
-        kodo_tests_model::deep().into_iter().filter(|setting| setting.resize.is_some())
+    for mut setting in kodo_tests_model::deep()
+        .into_iter()
+        .filter(|setting| setting.resize.is_some() && setting.walks.is_none())
     {
         (setting.budget.faults, setting.budget.cuts, setting.budget.crashes) = (3, 2, 3);
-        if let Some(violation) = kodo_tests_model::walk(&setting, 0..200) {
+        setting.walks = Some(200);
+        if let Some(violation) = search(&setting, 1, None, |_| {}).violation {
             panic!(
                 "{}:\n{}",
                 setting.name,

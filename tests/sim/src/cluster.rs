@@ -72,7 +72,7 @@ pub fn cluster(plan: &ClusterPlan, file: File) -> Cluster {
 /// The same cluster with another key: what a forger would run.
 ///
 /// # Panics
-/// The same cluster with another key, for a forger.
+/// As [`cluster`].
 #[must_use]
 pub fn forged(plan: &ClusterPlan) -> Cluster {
     parse(&text(plan, File::Same, WRONG_KEY))
@@ -116,7 +116,9 @@ fn parse(text: &str) -> Cluster {
     };
     match Cluster::parse("sim.toml", text, &keys) {
         Ok(cluster) => cluster,
-        Err(errors) => panic!("{errors:#?}\n{text}"),
+        Err(errors) => {
+            panic!("{:?}\n{text}", Vec::from_iter(errors.iter().map(|error| &error.message)))
+        }
     }
 }
 
@@ -156,7 +158,14 @@ fn text(plan: &ClusterPlan, file: File, key: &str) -> String {
         write(format_args!("quarantine_exits = {exits}\nquarantine_window = \"{window}ms\"\n"));
     }
     write(format_args!("[watchdog]\ntimeout = \"{}ms\"\n", plan.watchdog.as_millis()));
-    if file == File::Slower {
+    write(format_args!("[timing]\n"));
+    if let Some(wait) = plan.boot_wait {
+        write(format_args!("initdead = \"{0}ms\"\nlinkwait = \"{0}ms\"\n", wait.as_millis()));
+    }
+    if let Some((keepalive, deadtime)) = plan.times {
+        let (keepalive, deadtime) = (keepalive.as_millis(), deadtime.as_millis());
+        write(format_args!("keepalive = \"{keepalive}ms\"\ndeadtime = \"{deadtime}ms\"\n"));
+    } else if file == File::Slower {
         // Three times the profile's deadtime.
         let deadtime = match plan.profile.as_str() {
             "lab" => "6s",
@@ -164,7 +173,7 @@ fn text(plan: &ClusterPlan, file: File, key: &str) -> String {
             "prompt" => "645ms",
             _ => "1500ms",
         };
-        write(format_args!("[timing]\ndeadtime = \"{deadtime}\"\n"));
+        write(format_args!("deadtime = \"{deadtime}\"\n"));
     }
     if plan.policy == Policy::Witness {
         write(format_args!(
@@ -187,6 +196,12 @@ fn text(plan: &ClusterPlan, file: File, key: &str) -> String {
             "[[volume]]\nname = \"data\"\npartition = \"data\"\nmount = \"/data\"\n"
         ));
     }
+    if plan.balancer {
+        write(format_args!(
+            "[[balancer]]\nname = \"farm\"\nvip = \"vip\"\nport = 7000\nforward = \"direct\"\n\
+             [[balancer.server]]\naddress = \"192.168.0.21\"\n"
+        ));
+    }
     if plan.router.is_some() {
         write(format_args!(
             "[bgp]\nasn = 65001\n[[vip]]\nname = \"shared\"\naddress = \"203.0.113.9/32\"\nrouted = true\n"
@@ -195,9 +210,12 @@ fn text(plan: &ClusterPlan, file: File, key: &str) -> String {
     if plan.agents > 0 {
         let shared = if plan.router.is_some() { ", \"shared\"" } else { "" };
         write(format_args!(
-            "[[service]]\nname = \"agent\"\nport = 79\n\
-             [[group]]\nname = \"agents\"\nmembers = [\"agent\"{shared}]\nclones = {}\n",
-            plan.agents
+            "[[service]]\nname = \"agent\"\nport = 79\nstart_timeout = \"{}ms\"\n\
+             [[group]]\nname = \"agents\"\nmembers = [\"agent\"{shared}]\nclones = {}\n\
+             failure_timeout = \"{}ms\"\n",
+            (plan.failure_timeout / 2).as_millis(),
+            plan.agents,
+            plan.failure_timeout.as_millis()
         ));
     }
     // After the other groups, so that these keep their numbers.
@@ -421,7 +439,10 @@ pub fn lines_of(plan: &ClusterPlan, node: usize) -> Vec<(usize, usize)> {
 #[must_use]
 pub fn node(cluster: &Cluster, node: usize) -> kodo_node::Config {
     let name = &cluster.nodes[node].name;
-    cluster.node(name).expect("a name from the same file")
+    let mut config = cluster.node(name).expect("a name from the same file");
+    // The built-in server stands for any program, and most have a reload signal.
+    config.supervisor.services.iter_mut().for_each(|service| service.reloads = true);
+    config
 }
 
 #[cfg(test)]

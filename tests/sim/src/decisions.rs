@@ -27,6 +27,8 @@ pub(crate) fn of(output: &Output) -> Option<Vec<u8>> {
         Output::Routes => (17, Vec::new()),
         Output::PassPeerings(until) => (18, nanos(*until).into()),
         Output::Disconnect(vips) => (19, vips.to_le_bytes().into()),
+        Output::QueryPower(node) => (20, vec![node.0]),
+        Output::CountFrames(port) => (21, vec![port.0]),
         Output::Fence(node) => (15, vec![node.0]),
         Output::Drill(drill) => {
             let drill = match drill {

@@ -3,8 +3,8 @@
 
 use core::time::Duration;
 
+use kodo_engine::NodeId;
 use kodo_node::io::Input;
-use kodo_node::status::DiskStatus;
 
 use crate::facts::Kept;
 use crate::queue::Happening;
@@ -93,7 +93,10 @@ impl World {
     }
 
     pub(crate) fn disk_found(&mut self, id: usize) {
-        let slots = self.machines[id].disk.slots.clone();
+        let machine = &mut self.machines[id];
+        // A write to the device that was found before has no answer any more.
+        machine.disk.loses_power(&mut machine.rng);
+        let slots = machine.disk.slots.clone();
         self.step(id, Input::StateFound([&slots[0], &slots[1]]));
     }
 
@@ -109,16 +112,16 @@ impl World {
         let Some(node) = machine.node.as_ref().filter(|_| self.plan.cluster.disks) else {
             return;
         };
-        let status = node.status();
-        let kept = status.nodes[id].disk == DiskStatus::Kept;
+        let engine = node.engine();
+        let kept = engine.keeps(engine.config().me) == Some(true);
         if kept && !machine.disk.kept {
-            let nodes = status.nodes.iter().enumerate();
-            let standby = nodes.filter_map(|(n, node)| node.standby.then_some(n));
+            let standby =
+                engine.config().node_ids().filter(|node| engine.standby(*node)).map(NodeId::index);
             self.facts.kept.push(Kept {
                 at,
                 machine: id,
                 standby: standby.collect(),
-                maintenance: status.maintenance,
+                maintenance: engine.maintenance(),
             });
         }
         self.machines[id].disk.kept = kept;

@@ -31,6 +31,10 @@ pub struct Facts {
     pub(crate) addresses: usize,
     /// When a node logged that another one is dead, or that a path is down.
     pub(crate) alarms: Vec<At>,
+    /// By group: the machine whose lease expired while it served, until a machine starts the group.
+    pub(crate) interrupted: BTreeMap<usize, usize>,
+    /// By group: the machine that began to start it last.
+    pub(crate) starters: BTreeMap<usize, usize>,
     /// In the order of their beginnings.
     pub tenures: Vec<Tenure>,
     /// Incarnations that ended, with the reason.
@@ -45,12 +49,16 @@ pub struct Facts {
     pub forged: u64,
     /// Foreign frames that nodes counted.
     pub counted: u64,
+    /// Whether a node has reported that its witness is too slow.
+    pub slow_witness: bool,
     /// By machine: heartbeats that it counted as replayed, by its last status.
     pub replays: BTreeMap<usize, u32>,
     /// Views that machines installed, by their status.
     pub views: Vec<Installed>,
     /// Cluster files that machines activated while they ran.
     pub adopted: Vec<Adopted>,
+    /// When everything was repaired.
+    pub healed: At,
     /// When the healed cluster was found settled.
     pub converged: Option<At>,
     /// The orders that nodes reported as stored, after each request that a disk completed.
@@ -159,6 +167,7 @@ pub struct Asked {
 
 impl Facts {
     pub(crate) fn bound(&mut self, now: At, machine: usize, group: usize) {
+        self.interrupted.remove(&group);
         self.tenures.push(Tenure { group, machine, from: now, until: None });
     }
 
@@ -191,6 +200,7 @@ impl Facts {
 
     pub(crate) fn life_ends(&mut self, now: At, machine: usize, why: &str) {
         self.close(now, machine, |_| true);
+        self.interrupted.retain(|_, holder| *holder != machine);
         self.ends.push(End { at: now, machine, why: why.to_owned() });
     }
 

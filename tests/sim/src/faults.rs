@@ -2,11 +2,11 @@
 
 use core::time::Duration;
 
-use kodo_engine::surface::Command;
+use kodo_engine::surface::{Command, RunState};
 use kodo_engine::{GroupId, NodeId};
-use kodo_node::Unfit;
-use kodo_node::io::{Halt, Input, Reply, Request, Token};
+use kodo_node::io::{Drill, Halt, Input, Reply, Request, Token};
 use kodo_node::status::{Name as Text, NodeStatus};
+use kodo_node::{Answer, Node, Unfit};
 
 use crate::cluster::{self, LAN_PORT};
 use crate::inject::Injector;
@@ -33,6 +33,7 @@ impl World {
             Fault::Crash(id, wait) => self.panic(id, wait),
             Fault::ServiceCrash(id) => self.crash_services(id),
             Fault::Operator(id, wish) => self.wish(id, wish),
+            Fault::Mishap(id, mishap) => self.later(id, Duration::ZERO, Happening::Mishap(mishap)),
             _ => {
                 self.active[at] = true;
                 self.injectors[at] = match fault {
@@ -45,6 +46,9 @@ impl World {
                 };
                 if self.injectors[at].is_some() {
                     self.queue.after(Duration::ZERO, Event::Inject(at));
+                }
+                if matches!(fault, Fault::Pause(_) | Fault::WitnessPause | Fault::WitnessDark) {
+                    self.doubt_copies(None);
                 }
                 if let Fault::Cut(wire) = fault {
                     self.switch.unplugged(wire);
@@ -87,6 +91,9 @@ impl World {
             Wish::PowerOff => Request::Halt { halt: Halt::PowerOff, operator },
             Wish::Reboot => Request::Halt { halt: Halt::Reboot, operator },
             Wish::Ask => Request::Status,
+            Wish::Restart => Request::Restart { service: kodo_node::status::name("web"), operator },
+            Wish::Reload => Request::Reload { group: GROUP, operator },
+            Wish::Drill => Request::Drill { drill: Drill::ServiceKill, operator },
         };
         let times = if wish == Wish::Ask { 200 } else { 1 };
         for _ in 0..times {
@@ -97,6 +104,7 @@ impl World {
 
     /// Gives a new cluster file to a node. Its resources get the slots of the active file first, as
     /// in PID 1.
+    #[inline(never)]
     pub(crate) fn stage(&mut self, id: usize, token: Token, file: File) {
         let now = self.now();
         let machine = &mut self.machines[id];
@@ -107,8 +115,29 @@ impl World {
             let text = format!("{}: the file does not fit the running one: {unfit}", Name(id));
             return self.checks.broken("7", now, &text);
         }
-        machine.offered = Some(Box::new(next.clone()));
+        machine.offered = Some((file, Box::new(next.clone())));
         self.step(id, Input::Stage(token, &next));
+    }
+
+    /// Activates the stored file after a boot, and lets the node join.
+    #[inline(never)]
+    pub(crate) fn load_stored(&mut self, id: usize, file: File) {
+        let now = self.now();
+        let machine = &mut self.machines[id];
+        let Some(node) = &mut machine.node else { return };
+        let local = machine.clock.local(now);
+        let mut next = cluster::node(self.files.of(file), machine.plan.node);
+        match next.assign_slots(&machine.config).and_then(|_| node.begin_with(local, &next)) {
+            Ok(()) => machine.staged = Some((file, Box::new(next))),
+            Err(unfit) => {
+                self.checks.broken("7", now, &format!("a stored file is refused: {unfit}"));
+            }
+        }
+        self.settle(id);
+        if let Some(node) = &mut self.machines[id].node {
+            node.files_loading(local, false);
+        }
+        self.settle(id);
     }
 
     /// Records whether a node accepts a file.
@@ -131,7 +160,8 @@ impl World {
     pub(crate) fn adopted(&mut self, id: usize, hash: u64) {
         let now = self.now();
         let machine = &mut self.machines[id];
-        machine.adopted = machine.staged.take();
+        let (file, config) = machine.staged.take().unzip();
+        (machine.stored, machine.adopted) = (file.filter(|_| self.plan.cluster.disks), config);
         let runs = machine.adopted.as_ref().map(|config| config.engine.file_hash);
         if runs != Some(hash) {
             self.checks.broken("7", now, "a node adopts what nobody staged there");
@@ -140,7 +170,9 @@ impl World {
     }
 
     /// Records the answer to an operator.
-    pub(crate) fn replied(&mut self, id: usize, token: Token, reply: &Reply) {
+    #[inline(never)]
+    pub(crate) fn replied(&mut self, id: usize, token: Token, node: &Node, answer: Answer) {
+        let reply = &node.reply(answer);
         let now = self.now();
         let Some(wish) = self.facts.replied(token, reply) else {
             self.checks.broken("8", now, "an answer that nobody asked for");
@@ -192,16 +224,16 @@ impl World {
             let Some(node) = &machine.node else {
                 return Err(format!("{} is not up", Name(id)));
             };
-            let status = node.status();
-            let Some(view) = status.view.as_ref().filter(|view| view.members.len() == nodes) else {
+            let engine = node.engine();
+            let Some(view) = engine.view().filter(|view| view.members.len() == nodes) else {
                 return Err(format!("{} is not in a view of all {nodes}", Name(id)));
             };
             if *epoch.get_or_insert(view.epoch) != view.epoch {
                 return Err(format!("{} is in another view than node1", Name(id)));
             }
-            let held = status.groups.iter().take(self.plan.cluster.group_count());
-            for (group, said) in held.enumerate() {
-                let started = said.state == kodo_node::status::GroupState::Started;
+            for group in 0..self.plan.cluster.group_count() {
+                let said = engine.group(GroupId::from_index(group));
+                let started = said.state == RunState::Started;
                 if started != machine.holds(group) {
                     let (name, state) = (Name(id), said.state);
                     return Err(format!("{name} says that group {} is {state:?}", group + 1));
@@ -240,7 +272,7 @@ impl World {
                 }
                 holder = Some(id);
             } else if self.plan.cluster.promotable(group) {
-                if !machine.serves(group, now) {
+                if id < self.plan.cluster.runners() && !machine.serves(group, now) {
                     return Err(format!("{} has no instance that is ready", Name(id)));
                 }
                 if machine.has_role(group) {

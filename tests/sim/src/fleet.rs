@@ -1,9 +1,10 @@
 //! Many runs at once: every scenario over a range of seeds, on a few threads.
 //!
 //! Owns the order of work and the sums. Results do not depend on the number of threads: the runs
-//! are independent, and failures are sorted by seed.
+//! are independent, and failures are sorted by seed. The next run is of the scenario that has had
+//! the least of its share of the time, so a time limit is not used up by the slowest ones.
 
-use core::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use core::sync::atomic::{AtomicBool, Ordering};
 use core::time::Duration;
 use std::collections::BTreeMap;
 use std::sync::{Mutex, PoisonError};
@@ -11,12 +12,17 @@ use std::time::Instant;
 
 use crate::check::Violation;
 use crate::clock::At;
+use crate::coverage::Coverage;
 use crate::plan::Plan;
 use crate::run::run;
 use crate::scenario::Scenario;
 
 /// Stack size. A whole node is built on the stack before it moves to the heap.
 const STACK: usize = 16 << 20;
+/// Random clusters get as much time as this many scripted scenarios.
+const RANDOM_SHARE: u32 = 1000;
+/// In this many random clusters, every input, effect and state must occur.
+const COVERING: u64 = 2000;
 
 /// A set of runs.
 #[derive(Clone, Debug)]
@@ -49,6 +55,10 @@ pub struct Failure {
 pub struct Tally {
     /// Runs done.
     pub runs: u64,
+    /// Those of random clusters.
+    pub random: u64,
+    /// What has occurred in any of them.
+    pub coverage: Coverage,
     /// World time of all runs together.
     pub simulated: Duration,
     /// A hash of all runs that does not depend on their order.
@@ -62,25 +72,47 @@ pub struct Tally {
     pub slowest: Option<(Duration, Duration, String, u64)>,
 }
 
+impl Tally {
+    /// What has never occurred, although there were enough random clusters for everything.
+    #[must_use]
+    pub fn uncovered(&self) -> Vec<&'static str> {
+        if self.random < COVERING { Vec::new() } else { self.coverage.missing() }
+    }
+}
+
+/// The runs of one scenario so far.
+#[derive(Clone, Copy, Debug, Default)]
+struct Account {
+    begun: u64,
+    spent: Duration,
+}
+
 impl Fleet<'_> {
+    /// The position of the scenario whose turn it is, and its next seed.
+    fn next(&self, accounts: &mut [Account]) -> Option<(usize, u64)> {
+        let open =
+            accounts.iter_mut().enumerate().filter(|(_, account)| account.begun < self.seeds);
+        let (at, account) = open.min_by_key(|(_, account)| (account.spent, account.begun))?;
+        account.begun += 1;
+        Some((at, self.first + account.begun - 1))
+    }
+
     /// Runs everything. Calls `done` after each run with the time simulated in it.
     pub fn run(&self, done: &(dyn Fn(At) + Sync)) -> Tally {
         let tally = Mutex::new(Tally::default());
-        let next = AtomicU64::new(0);
+        let accounts = Mutex::new(vec![Account::default(); self.scenarios.len()]);
+        let accounts = || accounts.lock().unwrap_or_else(PoisonError::into_inner);
         let stop = AtomicBool::new(false);
-        let total = self.seeds * self.scenarios.len() as u64;
+
         let start = Instant::now();
         std::thread::scope(|scope| {
             let work = || {
                 while !stop.load(Ordering::Relaxed) {
-                    let at = next.fetch_add(1, Ordering::Relaxed);
-                    if at >= total {
-                        break;
-                    }
-                    let kinds = self.scenarios.len() as u64;
-                    let scenario = self.scenarios[usize::try_from(at % kinds).unwrap_or(0)];
-                    let seed = self.first + at / kinds;
+                    let Some((at, seed)) = self.next(&mut accounts()) else { break };
+                    let (scenario, began) = (self.scenarios[at], Instant::now());
                     let failures = one(scenario, seed, &tally, done);
+                    accounts()[at].spent +=
+                        began.elapsed() / if scenario.is_random() { RANDOM_SHARE } else { 1 };
                     let late = self.limit.is_some_and(|limit| start.elapsed() >= limit);
                     if late || failures >= self.enough {
                         stop.store(true, Ordering::Relaxed);
@@ -116,12 +148,14 @@ fn one(
     done(outcome.simulated);
     let mut tally = tally.lock().unwrap_or_else(PoisonError::into_inner);
     tally.runs += 1;
+    tally.random += u64::from(scenario.is_random());
+    tally.coverage.add(outcome.coverage);
     tally.simulated += outcome.simulated;
     tally.hash = tally.hash.wrapping_add(outcome.hash);
     let decisions = tally.decisions.entry(scenario.name).or_default();
     *decisions = decisions.wrapping_add(outcome.decisions);
     if let Some(at) = outcome.facts.converged {
-        let took = at.saturating_sub(plan.healed);
+        let took = at.saturating_sub(outcome.facts.healed);
         if tally.slowest.as_ref().is_none_or(|slowest| slowest.0 < took) {
             tally.slowest = Some((took, outcome.facts.bound, plan.scenario.clone(), seed));
         }

@@ -10,7 +10,7 @@ use kodo_node::io::{ActError, Action, Exit, ServiceId, Token, VipIndex};
 
 use crate::kernel::Process;
 use crate::queue::Happening;
-use crate::story::{Number, Vip};
+use crate::story::Number;
 use crate::world::World;
 
 const fn us(us: u64) -> Duration {
@@ -36,13 +36,20 @@ impl World {
         {
             let group = group_of(service);
             let promotion = matches!(action, Action::Promote(..));
-            if promotion == self.plan.cluster.promotable(group) {
-                self.checks.starts(now, id, group, &self.machines);
+            let is_first = group > 0 || !self.plan.cluster.volume;
+            if is_first && promotion == self.plan.cluster.promotable(group) {
+                self.group_starts(id, group);
             }
+        }
+        if matches!(action, Action::Mount(..)) {
+            self.group_starts(id, 0);
         }
         let machine = &mut self.machines[id];
         match action {
-            Action::Flush(_) => unreachable!("no simulated cluster has a balancer"),
+            Action::Flush(_) => {
+                let wait = machine.rng.time(ms(1), ms(1000));
+                self.later(id, wait, Happening::Done(token, Ok(())));
+            }
             Action::Bind(..) | Action::Rebind(..) | Action::Unbind(_) => {
                 machine.kernel.net.push_back((token, action));
                 if machine.kernel.net.len() == 1 {
@@ -63,6 +70,12 @@ impl World {
         }
     }
 
+    fn group_starts(&mut self, id: usize, group: usize) {
+        self.checks.starts(self.now(), id, group, &self.machines);
+        self.facts.starters.insert(group, id);
+        self.facts.interrupted.remove(&group);
+    }
+
     fn net_soon(&mut self, id: usize) {
         let machine = &mut self.machines[id];
         let wait = machine.rng.time(us(80), us(900)) + machine.ills.slow_net;
@@ -79,6 +92,7 @@ impl World {
         let Some((token, action)) = machine.kernel.net.pop_front() else {
             return;
         };
+        machine.net_acted = now;
         if let Action::Bind(VipIndex(0), selection) | Action::Rebind(VipIndex(0), selection) =
             action
         {
@@ -100,16 +114,7 @@ impl World {
             self.check_inside(vip);
         } else if !refused && machine.kernel.bound[group] != bind {
             machine.kernel.bound[group] = bind;
-            let word = if bind { "bound" } else { "removed" };
-            let vip = Vip(group);
-            self.story.machine(now, id, format_args!("{vip} {word}"));
-            if bind {
-                self.checks.bound(now, id, group, &self.machines);
-                self.facts.bound(now, id, group);
-            } else {
-                self.checks.removed(id, group);
-                self.facts.removed(now, id, group);
-            }
+            self.set_tenure(id, group, bind);
         }
         let machine = &mut self.machines[id];
         let wait = machine.rng.time(us(10), us(150));
@@ -261,6 +266,7 @@ impl World {
         for group in 0..self.machines[id].kernel.services.len() {
             let service = &mut self.machines[id].kernel.services[group];
             let kills = core::mem::take(&mut service.kills);
+            service.hook.take_if(|_| !kills.is_empty());
             let generation = service.process.map(|process| process.generation);
             if let (Some(generation), false) = (generation, kills.is_empty()) {
                 let exits = Happening::Exits(group, generation, Exit::Signal(9));

@@ -15,8 +15,10 @@ use crate::packet::{self, Arp, BROADCAST, Mac, Packet};
 use crate::plan::{Fault, Wire};
 use crate::world::World;
 
-const HOST: Mac = [0x52, 0x54, 0, 0, 0, 0xaa];
+pub(crate) const HOST: Mac = [0x52, 0x54, 0, 0, 0, 0xaa];
 const STRANGER: Mac = [0x52, 0x54, 0, 0, 0, 0xbb];
+/// Frames of a flood between two requests of the client.
+const FLOOD: u64 = 5000;
 /// Interval of the client's ARP requests without an entry (RFC 1122, 2.3.2.1).
 const ASK: Duration = Duration::from_secs(1);
 
@@ -56,6 +58,14 @@ impl Host {
 impl World {
     /// Sends the client's requests to each service.
     pub(crate) fn client(&mut self) {
+        for id in 0..self.machines.len() {
+            if self.flood_at(id).is_some()
+                && self.wires.carries(Wire::Lan(id), false)
+                && self.wires.carries(Wire::Host, true)
+            {
+                self.machines[id].frames += FLOOD;
+            }
+        }
         for group in 0..self.host.seen.len() {
             self.client_asks(group);
         }

@@ -223,9 +223,13 @@ impl World {
     }
 
     /// A frame of this cluster with a MAC by another key.
+    #[inline(never)]
     fn forgery(&mut self) -> Vec<u8> {
         if self.tape.forged.is_empty() {
-            let cluster = cluster::forged(&self.plan.cluster);
+            let cluster = cluster::forged(&crate::plan::ClusterPlan {
+                udp: false,
+                ..self.plan.cluster.clone()
+            });
             for node in 0..self.plan.cluster.nodes.min(FORGERS) {
                 let config = cluster::node(&cluster, node);
                 let private = self.plan.cluster.private;
@@ -234,7 +238,7 @@ impl World {
             }
         }
         let tape = &mut self.tape;
-        if tape.rng.chance(500) && !tape.recorded.is_empty() {
+        if tape.rng.chance(500) && !tape.recorded.is_empty() && !self.plan.cluster.udp {
             let at = tape.rng.index(tape.recorded.len());
             let mut bytes = tape.recorded[at].frame.bytes.clone();
             // Everything after the Ethernet header and the framing is signed.
@@ -345,6 +349,7 @@ fn payload_len(frame: &[u8]) -> usize {
 }
 
 /// The heartbeats of a node with another key in its first seconds.
+#[inline(never)]
 fn beats(config: kodo_node::Config, id: usize, private: bool, seed: u64) -> Vec<Vec<u8>> {
     let mut node = Node::new(config, seed, seed, Duration::from_secs(3));
     let mut heard = Vec::new();

@@ -8,10 +8,12 @@ use core::net::Ipv4Addr;
 use core::time::Duration;
 use std::collections::VecDeque;
 
-use kodo_node::io::{Action, Token, VipIndex};
+use kodo_node::io::{Action, Token};
 
 use crate::clock::At;
 use crate::cluster;
+use crate::gate::{Gate, Verdict};
+use crate::host::HOST;
 use crate::packet::{self, Arp, Mac, Packet};
 use crate::plan::ClusterPlan;
 
@@ -23,11 +25,12 @@ pub(crate) struct Kernel {
     own: Ipv4Addr,
     /// By group: whether its VIP is in the address table.
     pub(crate) bound: Vec<bool>,
-    /// The same for its VIP on the second LAN. With a router, the first is the active-active VIP.
+    /// The same, without VIPs that stay only for old connections.
+    pub(crate) held: Vec<bool>,
+    /// By group: whether its VIP on the second LAN is bound. With a router, the first is the active-active VIP.
     pub(crate) inside: Vec<bool>,
-    /// By VIP: until when its gate is open, on the machine's own clock. The VIPs on the second LAN
-    /// come last.
-    gates: Vec<Duration>,
+    /// By VIP. The VIPs on the second LAN come last.
+    pub(crate) gates: Vec<Gate>,
     /// Requests to the net helper, oldest first.
     pub(crate) net: VecDeque<(Token, Action)>,
     /// By group: its service. The agent comes last.
@@ -66,7 +69,8 @@ impl Kernel {
             own,
             bound: vec![false; groups],
             inside: vec![false; groups],
-            gates: vec![Duration::ZERO; 2 * groups],
+            held: vec![false; groups],
+            gates: vec![Gate::default(); 2 * groups],
             net: VecDeque::new(),
             services: vec![Service::default(); plan.services()],
             speaker: Default::default(),
@@ -78,25 +82,21 @@ impl Kernel {
     pub(crate) fn forget(&mut self) {
         self.bound.fill(false);
         self.inside.fill(false);
-        self.gates.fill(Duration::ZERO);
+        self.held.fill(false);
+        self.gates.fill(Gate::default());
         self.net.clear();
         (self.speaker, self.checker) = Default::default();
         self.services.fill(Service::default());
     }
 
-    /// Sets the deadline of a VIP's gate.
-    pub(crate) fn gate(&mut self, vip: VipIndex, until: Duration) {
-        self.gates[usize::from(vip.0)] = until;
-    }
-
     /// Whether a group's VIP on the second LAN answers at this time of the machine's own clock.
     pub(crate) fn answers_inside(&self, group: usize, local: Duration) -> bool {
-        self.inside[group] && local < self.gates[self.inside.len() + group]
+        self.inside[group] && self.gates[self.inside.len() + group].is_open(local)
     }
 
     /// Whether the gate of a group's VIP is open at this time of the machine's own clock.
     pub(crate) fn passes(&self, group: usize, local: Duration) -> bool {
-        self.gates.get(group).is_some_and(|until| local < *until)
+        self.gates.get(group).is_some_and(|gate| gate.is_open(local))
     }
 
     /// The answer of the kernel, or of the service, to a frame on the LAN port.
@@ -129,10 +129,14 @@ impl Kernel {
                 Some(packet::echo_reply(to, self.mac, &ip))
             }
             Packet::Client(ip, false, number) => {
-                let group = vip(ip.destination)?;
-                let macs = (to, self.mac);
-                serving(group)
-                    .then(|| packet::client(macs, ip.destination, ip.source, true, number))
+                let group = cluster::group_of(ip.destination)?;
+                match self.gates[group].judge(local, to) {
+                    Verdict::Accept => (self.bound[group] && serving(group)).then(|| {
+                        packet::client((HOST, self.mac), ip.destination, ip.source, true, number)
+                    }),
+                    Verdict::Forward(next) => Some([&next, &self.mac, &frame[12..]].concat()),
+                    Verdict::Drop => None,
+                }
             }
             _ => None,
         }
@@ -164,6 +168,10 @@ mod tests {
     const OWN: Ipv4Addr = Ipv4Addr::new(192, 168, 0, 18);
     const CLIENT: Ipv4Addr = Ipv4Addr::new(192, 168, 0, 100);
 
+    fn open_until(until: Duration) -> Gate {
+        Gate::new(kodo_node::io::Passage { until, ..Default::default() }, Duration::ZERO)
+    }
+
     fn question(target: Ipv4Addr) -> Vec<u8> {
         let arp = Arp { request: true, mac: OTHER, sender: CLIENT, target };
         packet::arp(packet::BROADCAST, arp, [0; 6])
@@ -174,7 +182,7 @@ mod tests {
         let (early, late) = (Duration::from_millis(9), Duration::from_millis(10));
         let vip = cluster::vip(0);
         let mut kernel = Kernel::new(MAC, OWN, &crate::scenario::calm(1).cluster);
-        kernel.gate(VipIndex(0), late);
+        kernel.gates[0] = open_until(late);
         let request = packet::client((MAC, OTHER), CLIENT, vip, false, 1);
         let answers = |kernel: &Kernel, at, frame: &[u8], serves: bool| {
             kernel.answer(at, frame, |_| serves).is_some()
@@ -196,7 +204,7 @@ mod tests {
     fn a_closed_gate_stops_claims_and_lets_questions_pass() {
         let vip = cluster::vip(0);
         let mut kernel = Kernel::new(MAC, OWN, &crate::scenario::calm(1).cluster);
-        kernel.gate(VipIndex(0), Duration::from_millis(10));
+        kernel.gates[0] = open_until(Duration::from_millis(10));
         let (early, late) = (Duration::ZERO, Duration::from_millis(10));
         let says = |sender| {
             let arp = Arp { request: true, mac: MAC, sender, target: vip };

@@ -153,10 +153,32 @@ impl World {
             };
             let after = so_far + copy.after;
             match wire {
-                Wire::Lan(id) => self.later(id, after, Happening::Frame(LAN_PORT, frame)),
+                Wire::Lan(id) => {
+                    if let Some(late) = self.queued_behind_flood(id, &frame) {
+                        self.later(id, after + late, Happening::Frame(LAN_PORT, frame));
+                    }
+                }
                 Wire::Witness => self.queue.after(after, Event::Witness(frame)),
                 _ => self.queue.after(after, Event::Host(frame)),
             }
+        }
+    }
+
+    /// The loss and the delay by a flood that arrives at this machine.
+    pub(crate) fn flood_at(&self, id: usize) -> Option<(u32, Duration)> {
+        self.faults().find_map(|fault| match fault {
+            Fault::Flood(loss, late) if self.machines[id].holds(0) => Some((*loss, *late)),
+            _ => None,
+        })
+    }
+
+    /// How much later a frame arrives because of a flood. `None` if it is lost.
+    fn queued_behind_flood(&mut self, id: usize, frame: &Frame) -> Option<Duration> {
+        match self.flood_at(id) {
+            Some((loss, late)) if matches!(packet::parse(&frame.bytes), Packet::EchoReply(_)) => {
+                (!self.machines[id].rng.chance(loss)).then_some(late)
+            }
+            _ => Some(Duration::ZERO),
         }
     }
 

@@ -11,7 +11,7 @@ use crate::cluster;
 use crate::disk::Disk;
 use crate::kernel::Kernel;
 use crate::origin::Heard;
-use crate::plan::{ClusterPlan, Fault, MachinePlan, Plan};
+use crate::plan::{ClusterPlan, Fault, File, MachinePlan, Plan};
 use crate::queue::Happening;
 use crate::rng::Rng;
 
@@ -28,8 +28,10 @@ pub(crate) struct Machine {
     /// The active cluster file, if it is not the image's. The file that is being given to it. The
     /// staged file.
     pub(crate) adopted: Option<Box<kodo_node::Config>>,
-    pub(crate) offered: Option<Box<kodo_node::Config>>,
-    pub(crate) staged: Option<Box<kodo_node::Config>>,
+    pub(crate) offered: Option<(File, Box<kodo_node::Config>)>,
+    pub(crate) staged: Option<(File, Box<kodo_node::Config>)>,
+    /// The applied file on its state partition.
+    pub(crate) stored: Option<File>,
     pub(crate) power: bool,
     /// Changes with every change of power, and so invalidates events that are still to come.
     pub(crate) power_turn: u32,
@@ -56,6 +58,10 @@ pub(crate) struct Machine {
     pub(crate) hung: bool,
     /// PID 1 is being woken up late.
     pub(crate) napping: bool,
+    /// This incarnation has been in a view with another node.
+    pub(crate) has_met: bool,
+    /// Frames of floods that its LAN port has received.
+    pub(crate) frames: u64,
     /// Events that wait until the machine continues.
     pub(crate) deferred: Vec<Happening>,
     /// Events that wait until PID 1 continues.
@@ -64,6 +70,8 @@ pub(crate) struct Machine {
     pub(crate) timer: (u64, Option<Duration>),
     /// When the service helper has taken all requests.
     pub(crate) helper_free: At,
+    /// When the net helper last performed a request.
+    pub(crate) net_acted: At,
     /// When each serial line has sent all its bytes.
     pub(crate) serial_free: Vec<At>,
     pub(crate) rng: Rng,
@@ -177,6 +185,7 @@ impl Machine {
             adopted: None,
             offered: None,
             staged: None,
+            stored: None,
             power: false,
             power_turn: 0,
             life: 0,
@@ -192,10 +201,13 @@ impl Machine {
             dying: false,
             hung: false,
             napping: false,
+            has_met: false,
+            frames: 0,
             deferred: Vec::new(),
             inbox: Vec::new(),
             timer: (0, None),
             helper_free: Duration::ZERO,
+            net_acted: Duration::ZERO,
             rng: Rng::stream(world.seed, "machine", id as u64),
         }
     }
@@ -216,6 +228,7 @@ impl Machine {
         self.dying = false;
         self.hung = false;
         self.napping = false;
+        self.has_met = false;
         self.deferred.clear();
         self.inbox.clear();
         self.timer = (self.timer.0, None);
@@ -226,9 +239,9 @@ impl Machine {
         self.node.is_some() && !self.dying && !self.ills.still()
     }
 
-    /// Whether it has bound a group's VIP.
+    /// Whether it has bound a group's VIP as its holder.
     pub(crate) fn holds(&self, group: usize) -> bool {
-        self.kernel.bound[group] && self.answers()
+        self.kernel.held[group] && self.answers()
     }
 
     /// Whether it answers for a group's VIP: the VIP is bound, and its gate is open.
@@ -251,6 +264,11 @@ impl Machine {
         process.is_some_and(|process| process.promoted) && self.decides()
     }
 
+    /// Whether its net helper has work, or had some within this time.
+    pub(crate) fn is_net_busy(&self, now: At, within: Duration) -> bool {
+        !self.kernel.net.is_empty() || now <= self.net_acted + within
+    }
+
     /// Whether PID 1 handles events now.
     pub(crate) fn decides(&self) -> bool {
         self.answers() && !self.ills.stuck && !self.hung && !self.napping
@@ -266,7 +284,7 @@ impl Machine {
     pub(crate) fn serves_clients(&self, group: usize, now: At) -> bool {
         let process = self.kernel.services[group].process;
         self.serves(group, now)
-            && !self.ills.no_servers
+            && (group > 0 || !self.ills.no_servers)
             && process.is_some_and(|process| process.promoted)
     }
 

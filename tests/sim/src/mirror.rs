@@ -71,6 +71,11 @@ struct Copy {
     attached: bool,
     /// It was in sync since the boot, or its disk says that it counts alone.
     current: bool,
+    /// Since the copies were last in sync and their nodes heard each other, the other node has neither
+    /// asked to go on alone, nor had the witness's vote, nor booted. And no arbiter has lost its memory.
+    is_unrivalled: bool,
+    /// Since when both copies are in sync, and all nodes hear each other.
+    calm_since: Option<At>,
     link: Link,
     /// The connection that `link` is about.
     session: u32,
@@ -84,6 +89,8 @@ struct Copy {
     /// What PID 1 was told last, and until when earlier reports are on their way.
     told: Option<CopyStatus>,
     reported: At,
+    /// The newest report that has reached PID 1 was a question.
+    is_heard_asking: bool,
 }
 
 /// Both copies.
@@ -144,6 +151,7 @@ impl World {
 
     /// The machine starts to look for its disk.
     pub(crate) fn attach_copy(&mut self, id: usize) {
+        self.doubt_copies(None);
         if self.mirror.is_some() && id < 2 {
             let wait = self.machines[id].rng.time(ms(50), ms(900));
             self.later(id, wait, Happening::Mirror(Step::Attached));
@@ -168,6 +176,7 @@ impl World {
             }
             Step::Look => {
                 self.look_at_link(id);
+                self.look_for_calm(id);
                 let wait = LOOK + self.machines[id].rng.time(ms(0), ms(20));
                 self.later(id, wait, Happening::Mirror(Step::Look));
             }
@@ -199,6 +208,37 @@ impl World {
         self.report_copy(id);
     }
 
+    /// Whether a machine's copy has every acknowledged write, and its node has the means to know that.
+    pub(crate) fn is_provably_current(&self, id: usize) -> bool {
+        self.mirror.as_ref().is_some_and(|mirror| {
+            let copy = &mirror.copies[id];
+            copy.newest == mirror.acknowledged
+                && (copy.mark == Mark::Alone || (copy.mark == Mark::Pair && copy.is_unrivalled))
+        })
+    }
+
+    /// Records that the copies of all machines but this one may have been overtaken, for all that
+    /// their nodes can know.
+    pub(crate) fn doubt_copies(&mut self, except: Option<usize>) {
+        let copies = self.mirror.iter_mut().flat_map(|mirror| &mut mirror.copies);
+        for (_, copy) in copies.enumerate().filter(|(id, _)| Some(*id) != except) {
+            (copy.is_unrivalled, copy.calm_since) = (false, None);
+        }
+    }
+
+    /// A copy is unrivalled when every node has had the time to learn that both are in sync.
+    fn look_for_calm(&mut self, id: usize) {
+        let now = self.now();
+        let is_calm = self.faults().next().is_none()
+            && (0..2).all(|id| self.copy(id).status().state == CopyState::Synced)
+            && self.machines.iter().any(|machine| machine.speaks(0, now))
+            && self.machines.iter().all(|machine| machine.has_met && machine.answers());
+        let news = self.machines[id].config.engine.timing.keepalive * 4;
+        let copy = self.copy(id);
+        copy.calm_since = is_calm.then(|| copy.calm_since.unwrap_or(now));
+        copy.is_unrivalled |= copy.calm_since.is_some_and(|since| now >= since + news);
+    }
+
     /// Reports a changed state to PID 1, in order.
     fn report_copy(&mut self, id: usize) {
         let now = self.now();
@@ -210,10 +250,14 @@ impl World {
             let at = copy.reported;
             self.later(id, at - now, Happening::Mirror(Step::Told(status)));
             self.story.machine(now, id, format_args!("its copy: {status:?}"));
+            if status.asks || status.state == CopyState::Alone {
+                self.doubt_copies(Some(id));
+            }
         }
     }
 
     pub(crate) fn copy_told(&mut self, id: usize, status: CopyStatus) {
+        self.copy(id).is_heard_asking = status.asks;
         self.step(id, Input::Copy(VOLUME, status));
     }
 
@@ -221,10 +265,7 @@ impl World {
     fn replicates(&self) -> bool {
         let joined =
             |net| self.wires.joined(net, 0, 1, false) && self.wires.joined(net, 1, 0, false);
-        let works = |wire| {
-            let both = [true, false].map(|out| self.wires.condition(wire, out));
-            both.iter().all(|one| one.plugged && one.passes)
-        };
+        let works = |wire| self.wires.carries(wire, true) && self.wires.carries(wire, false);
         let private = match self.plan.cluster.nodes {
             2 => works(Wire::Crossover),
             _ => works(Wire::Private(0)) && works(Wire::Private(1)),
@@ -346,7 +387,7 @@ impl World {
     /// Whether a machine's copy is frozen. It cannot be unmounted, so only a reset ends its role.
     pub(crate) fn is_frozen(&self, id: usize) -> bool {
         let copy = self.mirror.as_ref().and_then(|mirror| mirror.copies.get(id));
-        copy.is_some_and(|copy| copy.role == DrbdRole::Frozen)
+        copy.is_some_and(|copy| copy.role == DrbdRole::Frozen || copy.is_heard_asking)
     }
 
     /// The volume of a new primary is mounted.
@@ -404,15 +445,12 @@ impl World {
         }
         let now = self.now();
         let flows = self.replicates();
-        let writers: Vec<usize> = (0..2)
-            .filter(|id| self.machines[*id].answers())
-            .filter(|id| self.accepts_writes(*id, flows))
-            .collect();
-        if let [_, _] = writers[..] {
+        let writes = [0, 1].map(|id| self.machines[id].answers() && self.accepts_writes(id, flows));
+        if writes == [true; 2] {
             self.checks.broken("9", now, "both copies accept writes");
         }
         let Some(mirror) = &mut self.mirror else { return };
-        for id in writers {
+        for id in (0..2).filter(|id| writes[*id]) {
             let [own, other] = [mirror.copies[id], mirror.copies[1 - id]];
             if own.newest != mirror.acknowledged {
                 let text = format!("{} writes to an old copy", Name(id));

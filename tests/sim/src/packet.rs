@@ -240,10 +240,11 @@ fn header(to: Mac, from: Mac, ethertype: u16) -> Vec<u8> {
 
 /// The Internet checksum (RFC 1071). 0 for bytes that include a correct one.
 fn checksum(bytes: &[u8]) -> u16 {
-    let mut sum = bytes.chunks(2).fold(0_u32, |sum, pair| {
-        let low = pair.get(1).copied().unwrap_or(0);
-        sum + u32::from(u16::from_be_bytes([pair[0], low]))
-    });
+    let (pairs, odd) = bytes.as_chunks();
+    let mut sum = odd.first().map_or(0, |high| u32::from(*high) << 8);
+    for pair in pairs {
+        sum = sum.wrapping_add(u16::from_be_bytes(*pair).into());
+    }
     while sum > 0xffff {
         sum = (sum & 0xffff) + (sum >> 16);
     }

@@ -4,12 +4,17 @@
 //! Owns these types only. A plan alone determines a run, bit for bit. Scenarios make plans from
 //! seeds, the shrinker removes faults from them, and the corpus keeps them as JSON.
 
-use core::fmt;
+mod text;
+
 use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
 use crate::clock::At;
+pub use text::Machine;
+
+/// The end of a fault that stays.
+pub const FOR_GOOD: At = Duration::from_secs(1_000_000);
 
 /// A complete run.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -27,8 +32,12 @@ pub struct Plan {
     pub wires: Vec<(Wire, Quality)>,
     /// The faults.
     pub episodes: Vec<Episode>,
-    /// The end of all faults. From then on the cluster must settle.
+    /// The end of all faults that pass. From then on the cluster must settle.
     pub healed: At,
+    /// If set, operators' settings and the faults that last until [`FOR_GOOD`] stay until the
+    /// cluster has kept promise 14 for this long. Only then is everything repaired.
+    #[serde(default)]
+    pub endures: Option<Duration>,
     /// How long the run goes on after the cluster settled. Nothing may move in that time.
     pub calm: Duration,
     /// How long the client uses a hardware address without an answer before it asks for another
@@ -112,6 +121,15 @@ pub struct ClusterPlan {
     /// The first group and the agents' group have real servers, with this `fall` in their health checks.
     #[serde(default)]
     pub servers: Option<u8>,
+    /// The first group's VIP has a balancer.
+    #[serde(default)]
+    pub balancer: bool,
+    /// `keepalive` and `deadtime`, in place of the profile's.
+    #[serde(default)]
+    pub times: Option<(Duration, Duration)>,
+    /// `initdead` and `linkwait`, in place of the defaults.
+    #[serde(default)]
+    pub boot_wait: Option<Duration>,
 }
 
 /// The router of routed VIPs.
@@ -545,6 +563,11 @@ pub enum Fault {
     NoSession(usize),
     /// The machine's BGP speaker takes no changes, and goes on announcing.
     DeafSpeaker(usize),
+    /// A flood follows the first group's VIP. On the machine that has it, this many thousandths of
+    /// the answers to pings are lost, and the others are this late.
+    Flood(u32, Duration),
+    /// Something happens inside a machine, once.
+    Mishap(usize, Mishap),
     /// Recorded frames are sent to a node again.
     Replay {
         /// The receiving machine.
@@ -570,6 +593,27 @@ pub enum Fault {
     },
     /// An operator gives an order to a node, once.
     Operator(usize, Wish),
+}
+
+/// An event inside a machine, from which it recovers by itself.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Mishap {
+    /// A helper dies without which nothing can be stopped.
+    HelperDies,
+    /// The helper of the BGP speaker dies, and is restarted.
+    SpeakerDies,
+    /// The state partition disappears, and is found again.
+    DiskVanishes,
+    /// The driver of the LAN port is reloaded.
+    PortVanishes,
+    /// A sensor reports heat.
+    Heat,
+    /// The services of the volume are held down for an export.
+    Export,
+    /// The power button is pressed.
+    PowerButton,
+    /// An update reboots the machine if the cluster can do without it.
+    Update,
 }
 
 /// The recording to replay.
@@ -612,6 +656,12 @@ pub enum Wish {
     Stage(File),
     /// Use this cluster file.
     Adopt(File),
+    /// Restart the first group's service.
+    Restart,
+    /// Send the first group's service its reload signal.
+    Reload,
+    /// Kill the services, as a drill.
+    Drill,
 }
 
 impl Plan {
@@ -637,11 +687,12 @@ impl Fault {
     /// Whether it happens in one instant.
     #[must_use]
     pub fn is_instant(&self) -> bool {
-        matches!(self, Fault::Crash(..) | Fault::ServiceCrash(_) | Fault::Operator(..))
+        matches!(
+            self,
+            Fault::Crash(..) | Fault::ServiceCrash(_) | Fault::Operator(..) | Fault::Mishap(..)
+        )
     }
-}
 
-impl Fault {
     /// Whether it names a machine, other than in a set of machines.
     #[must_use]
     pub fn is_about(&self, machine: usize) -> bool {
@@ -674,6 +725,7 @@ impl Fault {
             | Fault::NoServers(at)
             | Fault::NoSession(at)
             | Fault::DeafSpeaker(at)
+            | Fault::Mishap(at, _)
             | Fault::Noise { to: at, .. }
             | Fault::Replay { to: at, .. }
             | Fault::Forge { to: at, .. }
@@ -692,128 +744,8 @@ impl Fault {
             | Fault::WitnessDark
             | Fault::WitnessPause
             | Fault::WitnessStall
+            | Fault::Flood(..)
             | Fault::Stranger => false,
-        }
-    }
-}
-
-impl fmt::Display for Wire {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Wire::Crossover => f.write_str("crossover"),
-            Wire::Serial => f.write_str("serial"),
-            Wire::Lan(machine) => write!(f, "LAN cable of {}", Machine(*machine)),
-            Wire::Host => f.write_str("LAN cable of client and gateway"),
-            Wire::Private(machine) => write!(f, "private cable of {}", Machine(*machine)),
-            Wire::Line(node) => write!(f, "serial line from {} to the next", Machine(*node)),
-            Wire::Witness => f.write_str("LAN cable of the witness"),
-        }
-    }
-}
-
-impl fmt::Display for Part {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        for (at, machine) in self.iter().enumerate() {
-            let comma = if at == 0 { "" } else { "," };
-            write!(f, "{comma}{}", Machine(machine))?;
-        }
-        Ok(())
-    }
-}
-
-/// A machine's name in stories. Second machines with the same identity have the numbers after the
-/// nodes.
-#[derive(Clone, Copy, Debug)]
-pub struct Machine(pub usize);
-
-impl fmt::Display for Machine {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            HOST => f.write_str("client and gateway"),
-            WITNESS => f.write_str("witness"),
-            machine => write!(f, "node{}", machine + 1),
-        }
-    }
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let m = |machine: &usize| Machine(*machine);
-        match self {
-            Fault::Cut(wire) => write!(f, "{wire} pulled"),
-            Fault::Mute(wire, Way::Both) => write!(f, "nothing passes on {wire}"),
-            Fault::Mute(wire, way) => write!(f, "nothing passes {way:?} on {wire}"),
-            Fault::Rough(wire, q) => write!(
-                f,
-                "{wire} is rough (loss {}, dup {}, corrupt {}, reorder {} of 1000; {:?} + {:?})",
-                q.loss, q.duplicate, q.corrupt, q.reorder, q.delay, q.jitter
-            ),
-            Fault::Flap(wire, period) => write!(f, "carrier of {wire} flaps every {period:?}"),
-            Fault::EatHeartbeats => f.write_str("the switch eats heartbeats"),
-            Fault::Apart { these, those, way, on } => {
-                let arrow = match way {
-                    Way::Out => "->",
-                    Way::In => "<-",
-                    Way::Both => "<->",
-                };
-                let (what, on) = match on {
-                    On::Lan => ("nothing", " on the LAN"),
-                    On::Private => ("nothing", " on the private network"),
-                    On::All => ("nothing", ""),
-                    On::Heartbeats => ("no heartbeat", ""),
-                    On::Replication => ("no replication", ""),
-                };
-                write!(f, "{what} passes {these} {arrow} {those}{on}")
-            }
-            Fault::WitnessDark => f.write_str("power of the witness cut"),
-            Fault::WitnessPause => f.write_str("the witness paused, its clock too"),
-            Fault::WitnessStall => f.write_str("the witness stalled, its clock runs"),
-            Fault::Noise { to, every } => {
-                write!(f, "noise on serial towards {} every {every:?}", m(to))
-            }
-            Fault::PowerCut(machine) => write!(f, "power of {} cut", m(machine)),
-            Fault::Crash(machine, wait) => {
-                write!(f, "{} panics, resets after {wait:?}", m(machine))
-            }
-            Fault::Pause(machine) => write!(f, "{} paused, clocks too", m(machine)),
-            Fault::Stall(machine) => write!(f, "{} stalled, clocks run", m(machine)),
-            Fault::Stuck(machine) => write!(f, "PID 1 of {} stuck", m(machine)),
-            Fault::Sluggish(machine, late) => {
-                write!(f, "PID 1 of {} woken up to {late:?} late", m(machine))
-            }
-            Fault::Stranger => f.write_str("a stranger answers for the VIP"),
-            Fault::ServiceCrash(machine) => write!(f, "service on {} crashes", m(machine)),
-            Fault::ServiceHang(machine) => write!(f, "service on {} hangs", m(machine)),
-            Fault::IgnoreTerm(machine) => write!(f, "service on {} ignores TERM", m(machine)),
-            Fault::Unkillable(machine) => write!(f, "service on {} cannot be killed", m(machine)),
-            Fault::HookHang(machine) => write!(f, "hooks on {} hang", m(machine)),
-            Fault::NoExec(machine) => write!(f, "service on {} cannot be run", m(machine)),
-            Fault::SlowNet(machine, late) => {
-                write!(f, "net helper of {} is {late:?} slower", m(machine))
-            }
-            Fault::DeadNet(machine) => write!(f, "net helper of {} does not answer", m(machine)),
-            Fault::RefusedNet(machine) => write!(f, "{} refuses to bind", m(machine)),
-            Fault::HungDisk(machine) => write!(f, "the disk of {} hangs", m(machine)),
-            Fault::NoServers(machine) => write!(f, "{} reaches no real server", m(machine)),
-            Fault::NoSession(machine) => write!(f, "the router refuses {}", m(machine)),
-            Fault::DeafSpeaker(machine) => {
-                write!(f, "the BGP speaker of {} takes no changes", m(machine))
-            }
-            Fault::NoFence(machine) => {
-                write!(f, "nobody reaches the controller of {}", m(machine))
-            }
-            Fault::Replay { to, what, every } => {
-                write!(f, "replay of {what:?} frames towards {} every {every:?}", m(to))
-            }
-            Fault::Forge { to, every } => {
-                write!(f, "forged frames towards {} every {every:?}", m(to))
-            }
-            Fault::Junk { to, every } => {
-                write!(f, "junk frames towards {} every {every:?}", m(to))
-            }
-            Fault::Operator(machine, wish) => {
-                write!(f, "operator at {}: {wish:?}", m(machine))
-            }
         }
     }
 }

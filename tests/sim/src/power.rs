@@ -72,7 +72,8 @@ impl World {
         self.forget_copy(id);
     }
 
-    /// Starts PID 1.
+    /// Starts PID 1. Inlined, the node on its stack would be probed page by page for every event.
+    #[inline(never)]
     pub(crate) fn boot(&mut self, id: usize) {
         let now = self.now();
         let machine = &mut self.machines[id];
@@ -82,7 +83,14 @@ impl World {
         let waits = [soon(5, 300), soon(5, 300), soon(2, 60), soon(5, 80)];
         machine.clock = Clock::new(machine.plan.ppm, machine.plan.uptime, now);
         let config = machine.config.clone();
-        machine.node = Some(Box::new(Node::new(config, boot, seed, machine.plan.uptime)));
+        let node =
+            machine.node.insert(Box::new(Node::new(config, boot, seed, machine.plan.uptime)));
+        if let Some(file) = machine.stored {
+            node.files_loading(machine.plan.uptime, true);
+            let wait = machine.rng.time(ms(50), ms(900));
+            self.later(id, wait, Happening::Loaded(file));
+        }
+        self.later(id, ms(1), Happening::GateReady);
         self.story.world(now, format_args!("PID 1 starts on {} (boot {boot:016x})", Name(id)));
         self.checks.life_begins(now, id);
         self.later(id, waits[0], Happening::PortReady(LAN_PORT));

@@ -12,7 +12,7 @@ use crate::clock::At;
 use crate::fence::Shot;
 use crate::mirror::Step;
 use crate::origin::Frame;
-use crate::plan::File;
+use crate::plan::{File, Mishap};
 
 #[derive(Debug)]
 pub(crate) enum Event {
@@ -34,6 +34,8 @@ pub(crate) enum Event {
     End(usize),
     /// An injector's next frame, or a flapping cable's next change.
     Inject(usize),
+    /// Check whether the cluster serves while faults last.
+    Endure,
     /// The healed phase begins.
     Healed,
     /// Check whether the cluster has settled.
@@ -105,6 +107,18 @@ pub(crate) enum Happening {
     Fenced(usize, bool),
     /// A table is on disk; this is reported to PID 1.
     DiskWritten(u64),
+    /// The net helper has loaded the gate.
+    GateReady,
+    /// A controller reports whether its machine is off.
+    Power(kodo_engine::NodeId, bool),
+    /// PID 1 reads how many frames a port has received.
+    Counted(kodo_node::io::Port),
+    /// The applied file was read from the state partition.
+    Loaded(File),
+    Mishap(Mishap),
+    MishapEnds(Mishap),
+    /// The fence process powers this machine on again.
+    Restores(usize),
     Reset,
     PowerOff,
 }
@@ -113,7 +127,8 @@ pub(crate) enum Happening {
 struct Entry {
     at: At,
     order: u64,
-    event: Event,
+    /// Boxed, because the heap moves its entries often.
+    event: Box<Event>,
 }
 
 impl PartialEq for Entry {
@@ -152,7 +167,11 @@ impl Queue {
     /// Adds an event at a time. A time in the past means now.
     pub(crate) fn at(&mut self, at: At, event: Event) {
         self.order += 1;
-        self.heap.push(Reverse(Entry { at: at.max(self.now), order: self.order, event }));
+        self.heap.push(Reverse(Entry {
+            at: at.max(self.now),
+            order: self.order,
+            event: Box::new(event),
+        }));
     }
 
     /// Adds an event after a delay.
@@ -164,7 +183,7 @@ impl Queue {
     pub(crate) fn next(&mut self) -> Option<Event> {
         let Reverse(entry) = self.heap.pop()?;
         self.now = entry.at;
-        Some(entry.event)
+        Some(*entry.event)
     }
 }
 

@@ -32,6 +32,13 @@ pub(crate) struct Speaker {
     pub(crate) passes_until: Duration,
     /// What PID 1 was told.
     is_heard: bool,
+    pub(crate) is_dead: bool,
+}
+
+impl Speaker {
+    pub(crate) fn die(&mut self) {
+        (self.routes, self.is_heard, self.is_dead) = (Routes::default(), false, true);
+    }
 }
 
 #[derive(Clone, Debug, Default)]
@@ -112,6 +119,7 @@ impl World {
             let is_connected = machine.ports[usize::from(LAN_PORT)].carrier;
             let speaks = is_connected
                 && !machine.ills.no_session
+                && !machine.kernel.speaker.is_dead
                 && local < machine.kernel.speaker.passes_until;
             router.follow(now, id, speaks.then_some(machine.kernel.speaker.routes));
             let Session { is_up, routes, .. } = router.sessions[id];
@@ -134,6 +142,7 @@ impl World {
                     && !machine.ills.no_servers;
             }
             if machine.answers()
+                && !machine.kernel.speaker.is_dead
                 && core::mem::replace(&mut machine.kernel.speaker.is_heard, is_up) != is_up
             {
                 self.later(id, LOOK, Happening::Speaker(io::Speaker::Heard(is_up)));
@@ -153,6 +162,9 @@ impl World {
     }
 
     pub(crate) fn speaker_acts(&mut self, id: usize, routes: Routes) {
+        if self.machines[id].kernel.speaker.is_dead {
+            return;
+        }
         if self.machines[id].ills.deaf_speaker {
             return self.later(id, LOOK, Happening::SpeakerActs(routes));
         }

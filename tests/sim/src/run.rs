@@ -7,6 +7,7 @@ use std::panic::{AssertUnwindSafe, catch_unwind};
 
 use crate::check::Violation;
 use crate::clock::At;
+use crate::coverage::Coverage;
 use crate::facts::Facts;
 use crate::plan::Plan;
 use crate::scenario;
@@ -26,6 +27,8 @@ pub struct Outcome {
     pub simulated: At,
     /// The results for judges.
     pub facts: Facts,
+    /// What has occurred in it.
+    pub coverage: Coverage,
     /// The story for people, if it was requested.
     pub story: Vec<String>,
 }
@@ -47,6 +50,7 @@ pub fn run(plan: &Plan, keep_story: bool) -> Outcome {
         hash: world.story.hash(),
         decisions: world.story.decisions(),
         simulated: at,
+        coverage: world.coverage,
         story: world.story.lines().to_vec(),
         facts: core::mem::take(&mut world.facts),
         violation,

@@ -7,7 +7,7 @@
 use core::time::Duration;
 
 use crate::check::Violation;
-use crate::plan::{Fault, Part, Plan, Policy, Wire};
+use crate::plan::{FOR_GOOD, Fault, Part, Plan, Policy, Wire};
 use crate::run::run;
 
 /// The smallest number of nodes. A smaller cluster would be of another kind.
@@ -96,7 +96,10 @@ impl Search<'_> {
                 let episode = &self.best.episodes[at];
                 let len = episode.until.saturating_sub(episode.from);
                 let short = len < Duration::from_millis(20) || episode.fault.is_instant();
-                if short || !self.attempt(|plan| plan.episodes[at].until -= len / 2) {
+                if short
+                    || episode.until == FOR_GOOD
+                    || !self.attempt(|plan| plan.episodes[at].until -= len / 2)
+                {
                     break;
                 }
             }
@@ -128,6 +131,7 @@ impl Search<'_> {
                 let last = file.nodes;
                 file.voters = file.voters.saturating_sub(1);
                 file.votes.truncate(last);
+                file.agents = file.agents.min(u8::try_from(file.runners()).unwrap_or(0));
                 for group in &mut file.groups {
                     group.prefer.retain(|node| *node != last);
                 }

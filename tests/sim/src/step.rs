@@ -3,6 +3,7 @@
 use core::time::Duration;
 
 use kodo_node::Node;
+use kodo_node::fact::EventKind;
 use kodo_node::io::{Drill, Halt, Input, Line, Output, Port, ProbeError, ServiceId};
 
 use crate::decisions;
@@ -38,6 +39,7 @@ impl World {
             Happening::PowerOff => return self.power_off(id, "as asked"),
             Happening::WatchdogDue => return self.watchdog_due(id),
             _ if machine.dying || machine.node.is_none() => return,
+            Happening::Restores(target) => return self.power_on(target),
             Happening::NetActs => return self.net_acts(id),
             Happening::SpeakerActs(routes) => return self.speaker_acts(id, routes),
             Happening::Checks(result) => return self.checks_servers(id, result),
@@ -148,6 +150,15 @@ impl World {
             Happening::Asked(token, request) => {
                 self.step(id, Input::Operator(token, request));
             }
+            Happening::Power(node, is_off) => self.step(id, Input::Power(node, is_off)),
+            Happening::Counted(port) => {
+                let frames = machine.frames;
+                self.step(id, Input::Frames(port, frames));
+            }
+            Happening::GateReady => self.step(id, Input::Gate(true)),
+            Happening::Loaded(file) => self.load_stored(id, file),
+            Happening::Mishap(mishap) => self.mishap_begins(id, mishap),
+            Happening::MishapEnds(mishap) => self.mishap_ends(id, mishap),
             Happening::DiskFound => self.disk_found(id),
             Happening::Fenced(target, off) => self.fenced(id, target, off),
             Happening::Mirror(Step::Told(status)) => self.copy_told(id, status),
@@ -155,6 +166,7 @@ impl World {
             Happening::Staged(token, file) => self.stage(id, token, file),
             Happening::Awake
             | Happening::Boot
+            | Happening::Restores(_)
             | Happening::Reset
             | Happening::PowerOff
             | Happening::WatchdogDue
@@ -181,6 +193,7 @@ impl World {
         let machine = &mut self.machines[id];
         let local = machine.clock.local(now);
         if let Some(node) = &mut machine.node {
+            self.coverage.input(&input);
             node.handle(local, input);
         }
         self.settle(id);
@@ -193,7 +206,7 @@ impl World {
             return;
         };
         let mut count = 0;
-        while let Some(output) = node.poll() {
+        while let Some(output) = &node.poll() {
             count += 1;
             if count > OUTPUTS {
                 self.checks.broken("livelock", now, "a step never ends");
@@ -205,6 +218,7 @@ impl World {
             }
             self.perform(id, &node, output);
         }
+        self.coverage.resources(&node);
         let deadline = node.poll_deadline();
         self.machines[id].node = Some(node);
         self.set_timer(id, deadline);
@@ -225,24 +239,25 @@ impl World {
         self.queue.at(at, Event::Machine(id, life, Happening::Wake(version)));
     }
 
-    fn perform(&mut self, id: usize, node: &Node, output: Output) {
+    fn perform(&mut self, id: usize, node: &Node, output: &Output) {
         let now = self.now();
-        if let Some(decision) = decisions::of(&output) {
+        self.coverage.output(output);
+        if let Some(decision) = decisions::of(output) {
             self.story.decided(now, id, &decision);
         }
-        match output {
-            Output::Packet(port, bytes) => {
-                self.story.digest(now, id, &bytes);
+        match *output {
+            Output::Packet(port, ref bytes) => {
+                self.story.digest(now, id, bytes);
                 let machine = &self.machines[id];
-                if machine.kernel.passes_out(machine.clock.local(now), &bytes) {
-                    self.send(id, port.0, &bytes);
+                if machine.kernel.passes_out(machine.clock.local(now), bytes) {
+                    self.send(id, port.0, bytes);
                 }
             }
-            Output::Serial(line, bytes) => {
-                self.story.digest(now, id, &bytes);
-                self.send_serial(id, line.0, &bytes);
+            Output::Serial(line, ref bytes) => {
+                self.story.digest(now, id, bytes);
+                self.send_serial(id, line.0, bytes);
             }
-            Output::Act(token, action) => self.act(id, token, action),
+            Output::Act(token, ref action) => self.act(id, token, action.clone()),
             Output::Probe(token, service) => {
                 let group = group_of(service);
                 let machine = &mut self.machines[id];
@@ -255,21 +270,20 @@ impl World {
                 self.later(id, wait, Happening::Probed(token, result));
             }
             Output::Examine(service, _) => self.later(id, ms(1), Happening::Examined(service)),
-            Output::Reply(token, answer) => self.replied(id, token, &node.reply(answer)),
+            Output::Reply(token, answer) => self.replied(id, token, node, answer),
             Output::Staged(token, verdict) => self.staged(id, token, verdict),
             Output::Adopted(hash) => self.adopted(id, hash),
-            Output::Gate(vip, passage) => {
-                self.machines[id].kernel.gate(vip, passage.until);
-                self.check_inside(vip);
-            }
+            Output::Gate(vip, passage) => self.set_gate(id, vip, passage),
             Output::Routes => self.give_routes(id, node),
             Output::PassPeerings(until) => self.machines[id].kernel.speaker.passes_until = until,
             Output::Disconnect(vips) => {
                 self.facts.disconnected.extend((vips & 1 != 0).then_some((now, id)));
             }
             Output::Fence(node) => self.fence(id, node),
+            Output::QueryPower(node) => self.query_power(id, node),
+            Output::CountFrames(port) => self.later(id, us(20), Happening::Counted(port)),
             Output::GoAlone(_) => self.copy_goes_alone(id),
-            Output::Persist(serial, table) => self.persist(id, serial, &table),
+            Output::Persist(serial, ref table) => self.persist(id, serial, table),
             Output::FeedWatchdog => {
                 if let Some(watchdog) = &mut self.machines[id].watchdog {
                     watchdog.fed = now;
@@ -279,7 +293,7 @@ impl World {
             Output::Reset(fatal) => {
                 self.story.machine(now, id, format_args!("PID 1 resets the machine: {fatal:?}"));
                 if !self.is_frozen(id) {
-                    self.checks.resets_itself(now, id, fatal);
+                    self.checks.resets_itself(now, id, fatal, &self.machines[id]);
                 }
                 let machine = &mut self.machines[id];
                 machine.dying = true;
@@ -295,9 +309,12 @@ impl World {
                 self.story.machine(now, id, format_args!("PID 1 ends: {halt}"));
                 self.later(id, wait, happening);
             }
-            Output::Log(line) => {
+            Output::Log(ref line) => {
                 self.story.log(now, id, line.at, line.level, &line.text);
                 self.facts.logged(now, line.fact.kind);
+                if line.fact.kind == EventKind::ServiceFailed {
+                    self.checks.member_failed(now, id, &line.fact.subject, &self.machines[id]);
+                }
             }
             // The simulation has no files of services.
             Output::Reload(_) => {}
@@ -369,14 +386,17 @@ impl World {
     fn watch(&mut self, id: usize) {
         let now = self.now();
         self.watch_disk(id);
-        if self.checks.wants_status(now, id)
+        if self.checks.wants_epochs(now, id)
             && let Some(node) = &self.machines[id].node
         {
-            let status = node.status();
-            self.checks.status(now, id, &status, &self.machines);
-            self.facts.replays.insert(id, status.counters.replayed);
-            if let Some(view) = &status.view {
+            let engine = node.engine();
+            self.checks.epochs(now, id, engine, &self.machines);
+            self.facts.replays.insert(id, engine.counters().replayed);
+            self.facts.slow_witness |=
+                engine.slow_witness(self.machines[id].clock.local(now)).is_some();
+            if let Some(view) = engine.view() {
                 self.facts.viewed(now, id, view.epoch);
+                self.machines[id].has_met |= view.members.len() > 1;
             }
         }
     }

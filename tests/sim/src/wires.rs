@@ -141,6 +141,12 @@ impl Wires {
         self.now[self.at(wire)][side(out)]
     }
 
+    /// Whether anything passes in one direction of a wire.
+    pub(crate) fn carries(&self, wire: Wire, out: bool) -> bool {
+        let condition = self.condition(wire, out);
+        condition.plugged && condition.passes
+    }
+
     /// Whether a heartbeat, or any other frame, passes from one station to another on a network.
     #[must_use]
     pub(crate) fn joined(&self, net: Net, from: usize, to: usize, beat: bool) -> bool {

@@ -134,6 +134,9 @@ impl World {
                     let (name, word, holder) = (Name(asker), answer.word, answer.holder);
                     self.story.world(now, format_args!("witness to {name}: {word:?}, {holder:?}"));
                 }
+                if granted {
+                    self.doubt_copies(Some(asker));
+                }
                 self.witness_sends(bytes, frame.asks.filter(|_| granted));
             }
             _ => {}

@@ -6,9 +6,10 @@
 use core::time::Duration;
 use std::rc::Rc;
 
-use crate::check::{Checks, Violation};
+use crate::check::{Checks, Endurance, Violation};
 use crate::clock::At;
 use crate::cluster;
+use crate::coverage::Coverage;
 use crate::facts::Facts;
 use crate::host::Host;
 use crate::inject::Injector;
@@ -49,6 +50,8 @@ pub(crate) struct World {
     pub(crate) checks: Checks,
     pub(crate) story: Story,
     pub(crate) facts: Facts,
+    pub(crate) coverage: Coverage,
+    pub(crate) endurance: Endurance,
     pub(crate) healed: bool,
     pub(crate) over: bool,
 }
@@ -83,6 +86,8 @@ impl World {
             checks: Checks::new(plan, &timings),
             story: Story::new(keep_story),
             facts: Facts::default(),
+            coverage: Coverage::default(),
+            endurance: Endurance::new(plan, &timings[0]),
             queue: Queue::default(),
             healed: false,
             over: false,
@@ -106,7 +111,7 @@ impl World {
                 self.queue.at(episode.until, Event::End(at));
             }
         }
-        self.queue.at(plan.healed, Event::Healed);
+        self.queue.at(plan.healed, plan.endures.map_or(Event::Healed, |_| Event::Endure));
         self.queue.after(CLIENT, Event::Client);
         self.route();
     }
@@ -169,6 +174,7 @@ impl World {
             Event::Begin(at) => self.begin(at),
             Event::End(at) => self.end(at),
             Event::Inject(at) => self.inject(at),
+            Event::Endure => self.endure(),
             Event::Healed => self.heal(),
             Event::Look => self.look_for_convergence(),
         }
@@ -210,8 +216,26 @@ impl World {
         self.links();
     }
 
+    /// Repairs everything once the cluster has endured the lasting faults.
+    fn endure(&mut self) {
+        let (now, unserved) =
+            (self.now(), self.unserved().or_else(|| Some((0, self.unexplained()?))));
+        match self.endurance.look(now, unserved, &self.facts) {
+            _ if self.is_lease_flooded() => self.heal(),
+            Ok(true) => self.heal(),
+            Ok(false) => self.queue.after(CLIENT, Event::Endure),
+            Err(text) => self.checks.broken("14", now, &text),
+        }
+    }
+
     fn heal(&mut self) {
         let now = self.now();
+        for at in 0..self.active.len() {
+            if self.active[at] {
+                self.end(at);
+            }
+        }
+        self.facts.healed = now;
         self.healed = true;
         self.story.world(now, format_args!("healed: nothing goes wrong from here on"));
         for id in 0..self.machines.len() {
@@ -221,7 +245,7 @@ impl World {
                 self.power_on(id);
             }
         }
-        self.checks.healed(now, &self.machines);
+        self.checks.healed(now);
         self.queue.after(LOOK, Event::Look);
     }
 

@@ -123,6 +123,7 @@ scenarios! {
     reload_coordinator_dies "reload-coordinator-dies" 10,
     witness_power_loss "witness-power-loss" 5,
     witness_lost "witness-lost" 5,
+    witness_far "witness-far" 10,
     witness_restarts "witness-restarts" 10,
     witness_and_split "witness-and-split" 10,
     witness_swings "witness-swings" 15,
@@ -160,7 +161,7 @@ scenarios! {
     udp_path "udp-path" 8,
     two_lans "two-lans" 8,
     many_groups "many-groups" 1,
-    random "random" 38,
+    random "random" 2000,
 }
 
 #[track_caller]
@@ -176,4 +177,5 @@ fn check(name: &str, seeds: u64) {
         );
     }
     assert_eq!(tally.runs, seeds);
+    assert_eq!(tally.uncovered(), [""; 0], "these never occurred");
 }

@@ -1,9 +1,6 @@
-//! `cargo xtask sim`, `model` and `bench`. `cargo xtask` compiles and runs this program for them.
+//! `cargo xtask bench`. `cargo xtask` compiles and runs this program for it.
 
 mod bench;
-mod canaries;
-mod model;
-mod sim;
 
 use std::process::ExitCode;
 
@@ -23,15 +20,11 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     Bench(bench::Args),
-    Sim(sim::Args),
-    Model(model::Args),
 }
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
     finish(match cli.command {
         Command::Bench(args) => bench::run(&args, &cli.common.tools()),
-        Command::Sim(args) => sim::run(&args),
-        Command::Model(args) => model::run(&args),
     })
 }

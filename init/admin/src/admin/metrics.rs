@@ -84,6 +84,13 @@ fn own(text: &mut Text, status: &Status) {
     ] {
         text.value(&[("reason", reason)], count);
     }
+    if let Some(margin) = status.lease_margin_ms {
+        text.family(
+            "lease_margin_seconds",
+            "The least time left of the lease in the last minutes.",
+        )
+        .value(&[], decimal(margin, 3));
+    }
     if let Some(witness) = &status.witness {
         text.family("witness_up", "Whether the witness answers.").flag(&[], witness.reachable);
     }

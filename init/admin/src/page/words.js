@@ -178,6 +178,8 @@ export const WORDS = /** @type {const} */ ({
   'event-peering-down': ['The peering with {1} is down', '{1} とのピアリングがダウン'],
   'event-process-down': ['The {1} process has died or hangs', 'プロセス {1} が停止またはハング'],
   'event-process-up': ['The {1} process works again', 'プロセス {1} が復旧'],
+  'event-stalled': ['The node stalled', 'ノードが一時停止'],
+  'event-lease-expired': ['The lease expired', 'リースが失効'],
   'event-all-well': ['The cluster is healthy', 'クラスタは正常'],
   'event-degraded': ['A problem has lasted: {1}', '問題が継続中: {1}'],
   'event-recovered': ['A problem has ended: {1}', '問題が解消: {1}'],

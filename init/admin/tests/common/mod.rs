@@ -69,6 +69,8 @@ pub(crate) fn healthy() -> Status {
         nodes: Vec::new(),
         groups: Vec::new(),
         watchdog: Some((name("i6300esb"), Now::from_secs(5))),
+        holdup: None,
+        lease_margin: None,
         gate: true,
         illness: heapless::String::new(),
         reachable: true,

@@ -78,6 +78,7 @@ impl Engine {
             };
             let mine = ballot.members.contains(me)
                 && confirmed(incarnation)
+                && !self.passes_over(peer)
                 && !self.declines_file(&incarnation.reported, &ballot);
             let better = self.views.ballot().is_none_or(|old| membership::outranks(&ballot, &old));
             if mine && better && ballot.epoch > self.views.agreed() && self.inherits(&ballot) {
@@ -275,7 +276,10 @@ impl Engine {
         }
         for peer in unsure.iter() {
             if !core::mem::replace(&mut *self.grants.absent[peer.index()].doubted, true) {
-                self.outbox.log(Event::NoEvidence { peer, ping: self.ping_age(now) });
+                self.outbox.log(match self.witness.is_some() && self.abstains() {
+                    true => Event::Abstains { peer },
+                    false => Event::NoEvidence { peer, ping: self.ping_age(now) },
+                });
             }
         }
         false

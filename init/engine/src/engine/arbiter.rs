@@ -30,6 +30,8 @@ struct Told {
     /// The newest logged answer.
     reported: Option<(Word, Option<Holder>, Now)>,
     rejected: Option<Now>,
+    /// Since when each round trip has been too long, and the newest of them.
+    slow: Option<(Now, Now)>,
 }
 
 impl Witness {
@@ -62,6 +64,7 @@ impl Engine {
         } else if let Some(reading) = self.witness().and_then(Client::reading) {
             self.compare_clocks(None, reading);
             self.extend_rights(now, reading.asked);
+            self.time_witness(now, now - reading.asked);
         }
         self.decide(now);
         result
@@ -70,6 +73,21 @@ impl Engine {
     /// The node's side of the witness protocol. `None` without a witness.
     pub fn witness(&self) -> Option<&Client> {
         self.witness.as_ref().map(|witness| &witness.client)
+    }
+
+    /// A vote must arrive before the one of the previous keepalive has expired, with room to spare.
+    fn time_witness(&mut self, now: Now, round_trip: Now) {
+        let longest = self.config.timing.lease.saturating_sub(self.config.timing.keepalive) * 3 / 4;
+        if let Some(witness) = &mut self.witness {
+            let since = witness.told.slow.map_or(now, |(since, _)| since);
+            witness.told.slow = (round_trip > longest).then_some((since, round_trip));
+        }
+    }
+
+    /// The round trip to the witness, if it has been too long to sustain a lease for a while.
+    pub fn slow_witness(&self, now: Now) -> Option<Now> {
+        let (since, round_trip) = self.witness.as_ref()?.told.slow?;
+        (now >= since + limits::WITNESS_SLOW).then_some(round_trip)
     }
 
     /// Queues the question of this keepalive, and logs when the witness falls silent or answers
@@ -102,40 +120,36 @@ impl Engine {
 
     /// The nodes for which the witness is asked now: this node and the members that renew its
     /// lease, if they have exactly half of the votes. A holder asks as soon as the others' grants
-    /// stop, a taker when enough of the others are dead. A node whose copies are too old to serve
+    /// stop, a taker when enough of the others are dead. A side that cannot serve
     /// leaves the witness to the others.
     fn side(&self, now: Now) -> NodeSet {
-        let renews = |node: &NodeId| {
-            self.config.votes[node.index()] > 0
-                && self.renews(now, *node)
-                && !self.is_deaf(now, *node)
-        };
+        let renews = |node: &NodeId| self.config.votes[node.index()] > 0 && self.renews(now, *node);
         let renewing: NodeSet = self.fellows().iter().filter(renews).collect();
         let side = renewing.with(self.config.me);
         // Nodes that were written off may boot elsewhere and ask as well.
         let cluster = self.electorate_without(NodeSet::EMPTY);
         let alive = self.mesh().with(self.config.me);
+        // A half that has no common view yet needs the vote to form one.
+        let is_forming = cluster.authority(side) == Authority::None
+            && !alive.is_subset(self.members())
+            && !alive.iter().any(|node| self.reported(node).is_some_and(|theirs| theirs.leased));
+        let side = if is_forming { alive } else { side };
         let wants = self.hears_witness(now)
             && match self.views.role() {
                 MemberState::Member | MemberState::Leaving if self.holds_any() => true,
+                // The nodes that this one hears may not all hear each other.
+                MemberState::Member if side.len() > 1 && side == self.members() => true,
                 MemberState::Member => cluster.authority(alive) != Authority::Own,
                 MemberState::Observer => {
                     self.views.has_waited() && cluster.authority(alive) != Authority::Own
                 }
                 MemberState::Leaving | MemberState::Left | MemberState::Refused => false,
             };
-        if wants && !self.is_in_the_way() && cluster.authority(side) == Authority::Asks {
+        if wants && !self.abstains() && cluster.authority(side) == Authority::Asks {
             side
         } else {
             NodeSet::EMPTY
         }
-    }
-
-    /// Whether a member has not granted this node's last two heartbeats. Its own ones may still
-    /// arrive, and stay fresh for longer than a lease lasts.
-    fn is_deaf(&self, now: Now, node: NodeId) -> bool {
-        let renewed = self.incarnation(node).and_then(|incarnation| incarnation.renewed);
-        renewed.is_some_and(|sent| now >= sent + self.interval(node) * 5 / 2)
     }
 
     /// Whether the witness answered within a lease. A node that cannot receive a vote must not take

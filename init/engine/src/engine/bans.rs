@@ -106,8 +106,9 @@ impl Engine {
         due.then(|| group.banned_at + back_off.min(limits::RETRY_LONGEST))
     }
 
-    /// Whether the plan has no node for a group.
+    /// Whether the plan has no node for a group, or there is no new plan because this node abstains.
     fn is_unplaced(&self, id: GroupId) -> bool {
         self.plan.lines[id.index()].is_some_and(|line| line.nodes.is_empty())
+            || (self.witness.is_some() && !self.holds_lease(self.schedule.now) && self.abstains())
     }
 }

@@ -267,7 +267,8 @@ impl Engine {
         self.beats.seq = self.beats.sends.next(now);
         self.beats.at = now;
         for n in 0..self.config.paths.len() {
-            if paths & (1 << n) != 0 {
+            // A heartbeat that is queued already leaves with this number.
+            if paths & !self.outbox.paths() & (1 << n) != 0 {
                 self.beats.last[n] = Some(now);
                 self.send(PathId::from_index(n));
             }

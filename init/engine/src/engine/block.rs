@@ -79,13 +79,7 @@ impl Engine {
     /// there, whatever the plan says.
     pub(super) fn blocked_on(&self, id: GroupId) -> Option<NodeId> {
         let members = self.members();
-        let acts = |node: &NodeId| {
-            let claim = match *node == self.config.me {
-                true => Some(self.groups[id.index()].claim),
-                false => self.reported(*node).map(|reported| reported.claim(id)),
-            };
-            claim.is_some_and(|claim| claim.may_act())
-        };
+        let acts = |node: &NodeId| self.claim_of(*node, id).may_act();
         let blocked = |node: &NodeId| self.phase_on(*node, id) == Phase::Blocked;
         members.iter().filter(blocked).find(acts)
     }

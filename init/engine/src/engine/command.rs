@@ -148,10 +148,7 @@ impl Engine {
         if !self.is_member(node) || !(here || word.is_some()) {
             return Err(Refusal::NotMember);
         }
-        let banned = match here {
-            true => self.is_barred(group),
-            false => word.is_some_and(|word| word.banned),
-        };
+        let banned = self.is_banned_on(node, group);
         let unfit = self.config.promoted(group).is_some() && self.fitness(node, group).is_none();
         let old = !self.old_copies(group, NodeSet::only(node)).is_empty();
         if banned || unfit || old || self.registers.standby(node) {

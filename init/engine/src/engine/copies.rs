@@ -14,16 +14,20 @@
 //! that heartbeat, which is later. [`right`] has the partner's side. See "Mirrored data" in
 //! `docs/protocol.md`.
 //!
+//! Without a right, [`level`] may still prove that the copy here is current.
+//!
 //! A seized resource has no partner. Its data here is either usable by itself, or not at all.
 
+mod level;
 mod right;
 
+use self::level::Level;
 use self::right::Right;
 use super::Engine;
 use super::outbox::Queued;
 use crate::claims::Hold;
 use crate::codec::{Acceptance, Beat, Standing};
-use crate::config::SplitBrain;
+use crate::config::{Exclusivity, SplitBrain};
 use crate::group::Member;
 use crate::limits;
 use crate::membership::Authority;
@@ -49,6 +53,12 @@ const STILL_LENDS: i16 = 8;
 const WAITS_LONG: i16 = 16;
 /// As a holder, that node then waits for a new vote of the witness. Older releases do not.
 const AWAITS_VOTE: i16 = 32;
+/// That node is [`level`].
+const LEVEL: i16 = 64;
+/// An arbiter could prove that the copy there is current.
+const HOPEFUL: i16 = 128;
+/// The last report of the first, or of the second, node with a copy had [`LEVEL`].
+const RELAYS_LEVEL: [i16; 2] = [256, 512];
 
 /// What this node knows of the copies of a group's data.
 #[derive(Clone, Copy, Debug, Hash)]
@@ -57,9 +67,10 @@ pub(crate) struct Copies {
     own: CopyStatus,
     /// This node's right to promote.
     right: Right,
+    level: Level,
     /// This node's clock may have stood still until then, so no right counts from an earlier time.
     awake: Now,
-    /// The partner may have gone on alone meanwhile: it has not said since then that it is in sync.
+    /// The partner may have gone on alone meanwhile: it has not said since then that it is in sync or level.
     doubted: bool,
     /// From when a right counts that this node lent and that may not be over yet, and with which
     /// heartbeat it was lent.
@@ -80,6 +91,7 @@ impl Copies {
         Copies {
             own: CopyStatus::default(),
             right: Right::default(),
+            level: Level::default(),
             awake: Now::ZERO,
             doubted: false,
             lent: Some(now),
@@ -98,6 +110,7 @@ impl Engine {
         let group = self.group_of(resource).filter(|id| self.data(*id) == Some(resource));
         if let Some(group) = group {
             let before = core::mem::replace(&mut self.groups[group.index()].copies.own, copy);
+            self.groups[group.index()].copies.level.hear_copy(now, copy);
             self.groups[group.index()].copies.doubted &= copy.state != CopyState::Alone;
             if copy.state == CopyState::Unusable {
                 self.groups[group.index()].copies.right.end();
@@ -138,6 +151,9 @@ impl Engine {
             (releasing, STILL_LENDS),
             (true, WAITS_LONG),
             (self.awaits_vote(), AWAITS_VOTE),
+            (copies.level.is_level(), LEVEL),
+            (self.is_hopeful(id), HOPEFUL),
+            (true, self.relayed(id)),
         ];
         said.into_iter().filter(|(yes, _)| *yes).map(|(_, bit)| bit).sum()
     }
@@ -145,6 +161,10 @@ impl Engine {
     /// Members whose copy must not be used, as far as heard.
     pub(super) fn old_copies(&self, id: GroupId, members: NodeSet) -> NodeSet {
         let old = |node: &NodeId| {
+            // A deposed holder that cannot unmount has not looked at its copy yet.
+            if self.claim_of(*node, id).hold == Hold::Releasing && !self.is_last_holder(*node, id) {
+                return true;
+            }
             if *node == self.config.me {
                 return self.is_copy_old(id);
             }
@@ -181,8 +201,12 @@ impl Engine {
     /// Passes the witness's newest answer, to a question sent at `asked`, to the rights to promote.
     pub(super) fn extend_rights(&mut self, now: Now, asked: Now) {
         let Some((answer, _)) = self.witness().and_then(Client::newest) else { return };
+        let (leased, lease_end) = (self.holds_lease(now), asked + self.config.timing.lease);
         for group in &mut self.groups {
-            group.copies.right.hear_witness(now, &answer, asked + self.config.timing.lease);
+            group.copies.right.hear_witness(now, &answer, lease_end);
+            // A lease that has expired and returned may have been the partner's in between.
+            let holds = leased && group.claim.may_act() && !group.yielding;
+            group.copies.level.hear_witness(&answer, holds, lease_end);
         }
     }
 
@@ -202,6 +226,12 @@ impl Engine {
     /// Records that the heartbeat that is encoded now lends the partner a right.
     pub(super) fn lend(&mut self) {
         for id in self.config.group_ids() {
+            if self.groups[id.index()].copies.level.is_level()
+                && self.partner(id).is_some_and(|partner| self.is_member(partner))
+                && !self.is_partner_off(id)
+            {
+                self.groups[id.index()].copies.level.is_promised = true;
+            }
             let lends = self.data(id).is_some()
                 && matches!(self.groups[id.index()].claim.hold, Hold::Holding | Hold::Releasing)
                 && self.copy_word(id) & SYNCED != 0
@@ -263,7 +293,7 @@ impl Engine {
             let lasts = self.right_lasts(id, said & WAITS_LONG != 0);
             let until = sent.filter(|_| lends).map(|sent| sent + lasts);
             let copies = &mut self.groups[id.index()].copies;
-            copies.doubted &= sent.is_none() || said & SYNCED == 0;
+            copies.doubted &= sent.is_none() || said & (SYNCED | LEVEL) == 0;
             // It heard a later heartbeat than the last one that lent a right, and accepts no older
             // one.
             if said & RIGHT == 0 && echo.heard > copies.lent_by {
@@ -290,6 +320,7 @@ impl Engine {
         for id in self.config.group_ids() {
             if self.partner(id) == Some(partner) {
                 self.groups[id.index()].copies.lent = None;
+                self.groups[id.index()].copies.level.is_promised = false;
             }
         }
     }
@@ -309,6 +340,7 @@ impl Engine {
             CopyState::Unusable => true,
             CopyState::Alone => false,
             _ if group.copies.doubted => true,
+            _ if self.is_unrivalled(id) => false,
             CopyState::Synced => !self.has_right(id) && !in_sync(),
             CopyState::Unsure => !self.has_right(id),
         }
@@ -340,6 +372,7 @@ impl Engine {
     /// meanwhile or was paused, the frozen copy cannot be unmounted, so the node resets itself.
     pub(super) fn answer_copy(&mut self, now: Now, id: GroupId) {
         let Some(resource) = self.data(id) else { return };
+        let is_seen = self.is_withdrawal_seen(id);
         let over = timing::surely_over(self.right_lasts(id, true));
         let (awaits_vote, voted) = (self.awaits_vote(), self.lease.word.map(|(asked, _)| asked));
         let leased = self.holds_lease(now) && !self.groups[id.index()].yielding;
@@ -366,14 +399,15 @@ impl Engine {
         let until = copies.lent.filter(|_| !left).map(|lent| lent + over);
         // The partner learns of such a vote from the witness, and so that its right is void.
         let passed = if awaits_vote { voted } else { Some(now) };
-        if passed >= until {
+        if passed >= until && (is_seen || left) {
+            copies.level.may_be_ahead = true;
             let first = copies.answered.replace(now).is_none();
             self.schedule.set(Timer::Run, now + limits::ANSWER_AGAIN);
             self.outbox.push(Queued::GoAlone(resource));
             if first {
                 self.outbox.log(Event::CopyAlone { group: id });
             }
-        } else if let Some(until) = until {
+        } else if let Some(until) = until.filter(|_| passed < until) {
             let told = core::mem::replace(&mut copies.told, true);
             self.schedule.set(Timer::Run, until);
             if !told {
@@ -382,16 +416,11 @@ impl Engine {
         }
     }
 
-    /// Whether all that this node could run is barred by old copies. It then leaves the arbiter to
-    /// the other node.
-    pub(super) fn is_in_the_way(&self) -> bool {
-        let me = self.config.me;
-        let own =
-            || self.config.group_ids().filter(|id| self.config.groups[id.index()].may_run(me));
-        let is_hopeless = |id: GroupId| {
-            self.is_copy_old(id)
-                && !self.groups[id.index()].copies.right.is_alive(self.schedule.now)
-        };
-        own().next().is_some() && own().all(is_hopeless)
+    /// Whether a group has mirrored data, and the disk here says that the other copy is outdated.
+    pub(super) fn has_only_copy(&self, id: GroupId) -> bool {
+        let is_mirrored = self
+            .data(id)
+            .is_some_and(|data| self.config.exclusivity(data) == Exclusivity::Mirrored);
+        is_mirrored && self.groups[id.index()].copies.own.state == CopyState::Alone
     }
 }

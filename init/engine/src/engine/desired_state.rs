@@ -42,7 +42,7 @@ impl Engine {
         let me = self.config.me;
         let wish = match self.plan.lines[id.index()] {
             _ if self.role() == MemberState::Leaving => Desired::Rest(Reason::Shutdown),
-            _ if self.is_pinned(id) => Desired::AsIs,
+            _ if self.is_pinned(id) => self.while_pinned(id),
             _ if self.is_parting(id) => Desired::Rest(Reason::Move),
             _ if self.handing_over => self.while_handing_over(id),
             None => Desired::AsIs,
@@ -56,9 +56,23 @@ impl Engine {
             Some(line) => Desired::Rest(line.cause.reason()),
         };
         match wish {
-            Desired::Rest(_) if self.is_needed(id) => Desired::AsIs,
+            // Its dependents cannot see that its role is lost, and would never stop first.
+            Desired::Rest(_) if self.is_needed(id) && !self.has_lost_role(id) => Desired::AsIs,
             wish => wish,
         }
+    }
+
+    /// A group that must not be touched only resumes. The plan has no node for it then, or this one.
+    fn while_pinned(&self, id: GroupId) -> Desired {
+        let is_free = self.plan.lines[id.index()]
+            .is_some_and(|line| line.nodes.without(self.config.me).is_empty());
+        let resumes = self.would_resume(id)
+            && is_free
+            && !self.is_parting(id)
+            && !self.is_barred(id)
+            && !self.is_copy_old(id)
+            && !matches!(self.needs(id), Needs::Missing(_));
+        if resumes { Desired::Run(Cause::Failover) } else { Desired::AsIs }
     }
 
     /// The state of a group that the plan places here, given the groups that it needs.
@@ -85,7 +99,7 @@ impl Engine {
         let orders = self.config.orders.iter().filter(|order| order.then == id);
         let mut needs = Needs::Met;
         for order in orders {
-            if self.runs_as_planned(order.first) {
+            if self.stays(order.first, &mut 0) {
                 continue;
             }
             if order.must {
@@ -97,6 +111,18 @@ impl Engine {
             }
         }
         needs
+    }
+
+    /// Whether a group runs as planned, and so does every group that it needs, however indirectly.
+    /// Otherwise it waits for its dependents to stop. `seen` has a bit for each group visited.
+    pub(super) fn stays(&self, id: GroupId, seen: &mut u64) -> bool {
+        if *seen & 1 << id.index() != 0 {
+            return true;
+        }
+        *seen |= 1 << id.index();
+        let mut needed = self.config.orders.iter().filter(|order| order.then == id && order.must);
+        self.runs_as_planned(id)
+            && (self.is_pinned(id) || needed.all(|order| self.stays(order.first, seen)))
     }
 
     /// A group that the plan removes from this node is still here, and this one must not run beside
@@ -144,7 +170,9 @@ impl Engine {
                 Phase::Blocked => !leaving,
                 _ => true,
             };
-            !self.is_pinned(order.then) && members.iter().any(up)
+            // A group that is left alone never stops, so only its promoted instance waits for it.
+            let keeps_role = self.promotes(order.then, id) && !leaving && !self.is_parting(id);
+            (keeps_role || !self.is_pinned(order.then)) && members.iter().any(up)
         };
         self.config.orders.iter().filter(follows).any(runs)
     }

@@ -25,6 +25,8 @@ pub(super) struct Detection {
     pub(super) exits: [Exits; limits::NODES],
     pub(super) twin: Twin,
     pub(super) wellness: Wellness,
+    /// When a flood was last reported.
+    pub(super) flooded_at: Option<Now>,
     pub(super) pauses: Unhashed<Pauses>,
     /// State of each path towards each peer, as last logged.
     pub(super) shown: Unhashed<[[PathState; limits::PATHS]; limits::NODES]>,
@@ -67,6 +69,7 @@ impl Detection {
             twin: Twin::default(),
             pauses: Unhashed::default(),
             wellness: Wellness::default(),
+            flooded_at: None,
             shown: Unhashed([[PathState::Down; limits::PATHS]; limits::NODES]),
             doubted: Unhashed([[None; limits::PATHS]; limits::NODES]),
         }
@@ -237,10 +240,26 @@ impl Engine {
     /// not long ago.
     pub(super) fn reaches_clients(&self, now: Now) -> bool {
         let carrier = self.public().all(|path| self.detection.carriers[path.index()].up);
-        let answered = self
-            .ping_age(now)
-            .is_some_and(|age| age < limits::PING_SILENCE * self.config.timing.deadtime);
+        let silence = limits::PING_SILENCE * self.config.timing.deadtime;
+        let is_flooded = self.detection.flooded_at.is_some_and(|at| now < at + silence);
+        let answered = self.ping_age(now).is_some_and(|age| {
+            age < silence
+                || (is_flooded && age < limits::FLOODED_SILENCE && self.is_heard_in_public())
+        });
         carrier && self.peered && (answered || !self.config.pings)
+    }
+
+    /// Whether answers to pings are overdue, and [`Engine::handle_flood`] could excuse that.
+    pub fn misses_pings(&self, now: Now) -> bool {
+        self.ping_age(now).is_some_and(|age| {
+            (self.config.timing.deadtime..limits::FLOODED_SILENCE).contains(&age)
+        })
+    }
+
+    /// False if the other nodes report that this node's frames do not arrive on a public path.
+    fn is_heard_in_public(&self) -> bool {
+        let mesh = self.mesh();
+        mesh.is_empty() || mesh.iter().any(|node| !self.is_cut_off(node))
     }
 
     /// Whether a public path of a node has failed. That is certain at once; lost pings need not be.

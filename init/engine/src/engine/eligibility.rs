@@ -139,13 +139,16 @@ impl Engine {
             let incarnation = self.alive(node)?;
             let takes_part =
                 matches!(incarnation.reported.standing, Standing::Ready | Standing::Member);
-            (takes_part && confirmed(incarnation) && self.size.accepts(incarnation.reported.terms))
-                .then_some(Voice {
-                    node,
-                    view: incarnation.reported.view,
-                    leased: incarnation.reported.leased,
-                    alone: incarnation.reported.alone,
-                })
+            (takes_part
+                && !self.passes_over(node)
+                && confirmed(incarnation)
+                && self.size.accepts(incarnation.reported.terms))
+            .then_some(Voice {
+                node,
+                view: incarnation.reported.view,
+                leased: incarnation.reported.leased,
+                alone: incarnation.reported.alone,
+            })
         });
         let mut voices: Vec<Voice, { limits::NODES }> = me.into_iter().chain(others).collect();
         let mesh = self.neighbours();
@@ -171,7 +174,7 @@ impl Engine {
     }
 
     /// By node: the nodes that hear it and that it hears, as far as reported.
-    fn neighbours(&self) -> Mesh {
+    pub(super) fn neighbours(&self) -> Mesh {
         let all = self.counted();
         let mut mesh = [all; limits::NODES];
         for node in all.iter() {
@@ -190,7 +193,7 @@ impl Engine {
 
     /// The nodes that should be in the view: well, hearing each other, and answering.
     pub(super) fn desired_members(&mut self, now: Now) -> NodeSet {
-        let well = self.well(now);
+        let well: NodeSet = self.well(now).iter().filter(|node| !self.passes_over(*node)).collect();
         let meshed = self.meshed(now, well);
         let slow = |node: &NodeId| now < self.views.backoff_until(*node);
         let prompt: NodeSet = meshed.iter().filter(|node| !slow(node)).collect();

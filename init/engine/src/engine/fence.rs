@@ -2,18 +2,19 @@
 //!
 //! With this policy silence proves nothing. A holder keeps its groups, whoever it hears, and a taker
 //! begins only when the holder was switched off for certain ([`Gone::Fenced`]). Two nodes that no
-//! longer hear each other must not switch each other off. So the one with groups does it at once,
-//! and the other one waits until that would have happened. If both have groups, the first node of
-//! the file does it at once.
+//! longer hear each other must not switch each other off. So they wait for different times.
+//!
+//! A fenced node boots again, and must not strike back while the cut lasts. So a node fences only a
+//! peer that it has met since its boot. Of any other peer it merely queries the power.
 
 use super::Engine;
 use super::outbox::Queued;
 use crate::config::SplitBrain;
 use crate::limits;
-use crate::peer::Reported;
+
 use crate::schedule::Timer;
 use crate::surface::{Event, Gone};
-use crate::types::{NodeId, Now};
+use crate::types::{GroupId, NodeId, Now};
 
 impl Engine {
     /// Whether only a power-off proves that a silent node holds nothing.
@@ -23,33 +24,96 @@ impl Engine {
 
     /// Requests the power-off of nodes that are silent and may still hold something.
     pub(super) fn fence(&mut self, now: Now) {
-        if !self.fences() || self.view().is_none() || self.is_in_the_way() {
+        if !self.fences() || self.view().is_none() || self.outsiders().is_empty() || self.abstains()
+        {
             return;
         }
         for node in self.outsiders().iter() {
             if self.alive(node).is_some() || self.gone(now, node).is_some() {
                 continue;
             }
-            let at = self.fence_due(node);
+            let (powers_off, wait) = (self.may_power_off(node), self.fence_wait(node));
+            let absent = &mut self.grants.absent[node.index()];
+            // The wait is chosen once. A change that both nodes see could make both due at once.
+            let at = if powers_off {
+                *absent.fence_at.get_or_insert(now + wait)
+            } else {
+                absent.query_at
+            };
             if now < at {
                 self.schedule.set(Timer::Run, at);
-                continue;
+            } else if powers_off {
+                absent.fence_at = Some(now + limits::FENCE_AGAIN);
+                self.outbox.push(Queued::Fence(node));
+                self.outbox.log(Event::Fencing { peer: node });
+            } else {
+                absent.query_at = now + limits::POWER_AGAIN;
+                self.outbox.push(Queued::QueryPower(node));
             }
-            self.grants.absent[node.index()].fenced = Some(now);
-            self.outbox.push(Queued::Fence(node));
-            self.outbox.log(Event::Fencing { peer: node });
         }
     }
 
-    /// When to switch a silent node off, or to try it again.
-    fn fence_due(&self, node: NodeId) -> Now {
-        if let Some(tried) = self.grants.absent[node.index()].fenced {
-            return tried + limits::FENCE_AGAIN;
+    /// Whether the peer has been in a view with this incarnation, or cannot be serving because the
+    /// groups or all current data are here.
+    pub(super) fn may_power_off(&self, peer: NodeId) -> bool {
+        let has_all_data =
+            self.exclusive_groups().map(|id| self.has_only_copy(id)).min() == Some(true);
+        !self.views.joined_at(peer).is_zero() || self.holds_any() || has_all_data
+    }
+
+    /// How long to wait before fencing. The active node comes first, unless it has lost its clients or
+    /// its peer has the only current replica. The two nodes get different times even if a cut has
+    /// hidden the peer's last start or stop.
+    fn fence_wait(&self, peer: NodeId) -> Now {
+        let me = self.config.me;
+        let last = self.incarnation(peer).map(|incarnation| &incarnation.reported);
+        let ours = |id: GroupId| self.groups[id.index()].claim.may_act();
+        let theirs = |id: GroupId| last.is_some_and(|reported| reported.claim(id).may_act());
+        let groups = || self.exclusive_groups();
+        let is_fit = self.holds_any()
+            && !self.is_cut_off(me)
+            && !groups().any(|id| theirs(id) && !self.may_have_current_copy(me, id));
+        let is_down = |id: GroupId| {
+            last.and_then(|reported| reported.groups[id.index()]?.assigned)
+                .is_some_and(|line| line.nodes.is_empty())
+                && !theirs(id)
+        };
+        if is_fit && (me < peer || groups().all(|id| ours(id) || is_down(id))) {
+            return limits::FENCE_GRACE;
         }
-        let peer = self.incarnation(node);
-        let theirs = peer.is_some_and(|peer| Reported::holds_any(&peer.reported));
-        let first = self.holds_any() && (!theirs || self.config.me < node);
-        self.views.view_since() + if first { Now::ZERO } else { limits::FENCE_WAIT }
+        let turn = if self.is_cut_off(me) && !self.holds_any() {
+            4 + u32::from(me < peer)
+        } else if groups().any(theirs)
+            && (me > peer || groups().all(|id| theirs(id) || is_down(id)))
+        {
+            1
+        } else {
+            2 + u32::from(me < peer)
+        };
+        limits::FENCE_WAIT * turn
+    }
+
+    /// Takes the answer to a query: whether a node is off for certain.
+    pub fn handle_power(&mut self, now: Now, node: NodeId, off: bool) {
+        self.enter(now);
+        // A node that was met meanwhile has been switched on since.
+        if self.views.joined_at(node).is_zero() && self.alive(node).is_none() {
+            let is_logged =
+                core::mem::replace(&mut *self.grants.absent[node.index()].doubted, true);
+            if off || !is_logged {
+                self.outbox.log(Event::Unmet { peer: node, off });
+            }
+            if off {
+                self.note_off(now, node);
+            }
+        }
+        self.decide(now);
+    }
+
+    fn note_off(&mut self, now: Now, node: NodeId) {
+        self.grants.prove_gone(now, node, Gone::Fenced);
+        self.end_lending(node);
+        self.changed();
     }
 
     /// Takes the result of a request to switch a node off: whether it is off for certain.
@@ -63,9 +127,7 @@ impl Engine {
             self.outbox.log(Event::Fenced { peer: node, off });
         }
         if off {
-            self.grants.prove_gone(now, node, Gone::Fenced);
-            self.end_lending(node);
-            self.changed();
+            self.note_off(now, node);
         }
         self.decide(now);
     }

@@ -265,7 +265,12 @@ impl Engine {
         }
         for register in &beat.registers {
             self.views.see(register.stamp.epoch);
+            let contradicts = self.registers.contradicts_own(register);
             if self.registers.merge(*register, foreign) {
+                if contradicts && foreign && register.stamp.node.index() < self.node_count() {
+                    self.outbox
+                        .log(Event::Overridden { key: register.key, by: register.stamp.node });
+                }
                 self.changed();
             }
         }

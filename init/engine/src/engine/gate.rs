@@ -32,7 +32,7 @@ pub(super) struct Gates {
     /// When the loop ran again after it had stood still for too long.
     doubted: Option<Now>,
     /// The kernel has gates, so a resource behind a closed one is certainly silent.
-    works: bool,
+    pub(super) works: bool,
 }
 
 impl Gates {
@@ -84,7 +84,8 @@ impl Engine {
     /// Extends the gates of a lease that never ends, after a tick in which every stage ran.
     pub(super) fn earn_gates(&mut self, now: Now) {
         let lease = self.config.timing.lease;
-        if now >= self.gates.ticked + lease {
+        // A peer that fences would have powered this node off before it took over.
+        if now >= self.gates.ticked + lease && !self.fences() {
             self.gates.doubted = Some(now);
         }
         self.gates.ticked = now;

@@ -45,8 +45,9 @@ pub(super) struct Absent {
     pub(super) gone: Option<(Gone, Now)>,
     /// The observations when it was removed.
     pub(super) evidence: Unhashed<Option<Evidence>>,
-    /// When its power-off was requested last.
-    pub(super) fenced: Option<Now>,
+    /// When to request its power-off next, and when to query its power.
+    pub(super) fence_at: Option<Now>,
+    pub(super) query_at: Now,
     /// Missing evidence was already logged.
     pub(super) doubted: Unhashed<bool>,
 }

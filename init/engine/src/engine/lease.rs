@@ -12,8 +12,8 @@
 //!
 //! # A ping group
 //!
-//! Pings count only while members do not renew the lease. A member renews if it was heard less than
-//! two heartbeats ago; where members answer heartbeats at once, it renews until one stays
+//! Pings count only while members do not renew the lease. A member renews if it has granted one of
+//! the last two heartbeats; where members answer heartbeats at once, it renews until one stays
 //! unanswered. So two halves that are cut off at the same instant both hold a lease of grants only,
 //! and a ping that was in flight at that instant extends neither.
 //!
@@ -60,6 +60,11 @@ impl Lease {
         self.until = self.until.max(until);
     }
 
+    /// Whether the lease rests on a heartbeat or question that was sent after this time.
+    pub(super) fn is_renewed_since(&self, at: Now, lasts: Now) -> bool {
+        self.until > at + lasts
+    }
+
     /// Records that a ping sent at `sent` was answered, the newest so far. A gap longer than
     /// `patience` begins a new run.
     pub(super) fn answered(&mut self, sent: Now, patience: Now) {
@@ -99,8 +104,8 @@ impl Engine {
             return;
         };
         if let Some(sent) = self.beats.sends.time_of(echo.granted).filter(|_| fellow) {
+            self.lease.carried &= incarnation.renewed >= Some(sent);
             incarnation.renewed = incarnation.renewed.max(Some(sent));
-            self.lease.carried = false;
             // One tick until the peer confirms the heartbeat, and half of one for the way.
             if now - sent > self.interval(peer) * 3 / 2 {
                 self.lost_beats(now);
@@ -182,7 +187,11 @@ impl Engine {
         } else if !self.lease.lost && self.holds_any() {
             self.lease.lost = true;
             let peer = self.others().filter_map(|peer| self.silent(now, peer)).min();
-            self.outbox.log(Event::LeaseEnded { peer, ping: self.ping_age(now) });
+            self.outbox.log(Event::LeaseEnded {
+                peer,
+                ping: self.ping_age(now),
+                late: self.recent_delay(now),
+            });
             self.changed();
         }
     }
@@ -228,7 +237,9 @@ impl Engine {
         let (renewed, interval) = (incarnation.renewed?, self.interval(node));
         Some(match self.is_answered() {
             true => renewed + interval + PATIENCE,
-            false => incarnation.fresh_at + (2 * interval).min(self.config.timing.warntime),
+            // The heartbeats of a member that receives nothing stay fresh for longer than a lease.
+            false => (incarnation.fresh_at + (2 * interval).min(self.config.timing.warntime))
+                .min(renewed + interval * 5 / 2),
         })
     }
 
@@ -276,7 +287,11 @@ impl Engine {
         let members = self.fellows();
         let spans = |node: NodeId| {
             let incarnation = self.incarnation(node);
-            incarnation.is_some_and(|incarnation| self.lease.ping_since <= incarnation.fresh_at)
+            incarnation.is_some_and(|incarnation| {
+                let deaf_at =
+                    incarnation.renewed.map_or(Now::MAX, |sent| sent + self.interval(node));
+                self.lease.ping_since <= incarnation.fresh_at.min(deaf_at)
+            })
         };
         !members.is_empty() && members.iter().all(spans)
     }

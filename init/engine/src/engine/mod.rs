@@ -21,6 +21,7 @@ mod gate;
 mod grants;
 mod handover;
 mod health;
+mod lateness;
 mod lease;
 mod move_blocker;
 mod outbox;
@@ -31,8 +32,10 @@ mod quarantine;
 mod recover;
 mod report;
 mod resize;
+mod resume;
 mod run;
 mod servers;
+mod sides;
 mod status;
 mod succession;
 mod update;
@@ -108,6 +111,7 @@ pub struct Engine {
     grants: Grants,
     /// The lease that this node received from others.
     lease: Lease,
+    lateness: Unhashed<lateness::Lateness>,
     witness: Option<Witness>,
     gates: Gates,
     watchdog: Watchdog,
@@ -145,6 +149,7 @@ impl Engine {
             witness: Witness::new(&config, boot, grants.longest),
             grants,
             lease: Lease::default(),
+            lateness: Unhashed::default(),
             gates: Gates::new(&config, now),
             watchdog: Watchdog::default(),
             registers: Registers::new(&config),
@@ -217,6 +222,13 @@ impl Engine {
         self.decide(now);
     }
 
+    /// Takes the news that a port receives so many frames that answers to pings may be lost.
+    pub fn handle_flood(&mut self, now: Now) {
+        self.enter(now);
+        self.detection.flooded_at = Some(now);
+        self.decide(now);
+    }
+
     /// The next effect to perform. Call this until `None` after every input.
     pub fn poll_effect(&mut self) -> Option<Effect> {
         Some(match self.outbox.pop()? {
@@ -232,6 +244,7 @@ impl Engine {
             Queued::Announce(resource) => Effect::Announce(resource),
             Queued::Gate(resource, until) => Effect::Gate(resource, until),
             Queued::Fence(node) => Effect::Fence(node),
+            Queued::QueryPower(node) => Effect::QueryPower(node),
             Queued::GoAlone(resource) => Effect::GoAlone(resource),
             Queued::FeedWatchdog => Effect::FeedWatchdog,
             Queued::ResetSelf(fatal) => Effect::ResetSelf(fatal),
@@ -255,7 +268,6 @@ impl Engine {
                 incarnation.excused += overdue;
             }
             if overdue >= timing.warntime {
-                self.outbox.log(Event::Stalled { gap: overdue });
                 // Nothing could report its start meanwhile. Stops keep their deadlines.
                 for member in &mut self.resources {
                     if let Member::Starting { by } = member {
@@ -264,6 +276,7 @@ impl Engine {
                 }
             }
         }
+        self.note_lateness(now, overdue);
         self.resist_waking(overdue);
     }
 
@@ -272,8 +285,8 @@ impl Engine {
         self.judge(now);
         self.urgent(now);
         self.plan_wake_up(now);
-        // The timer for the last feeding may be just behind this input.
-        if self.is_last_feeding_due(now) {
+        // The timer for that feeding may be just behind this input.
+        if self.is_extra_feeding_due(now) {
             self.schedule.deadline = now;
         }
     }

@@ -25,6 +25,7 @@ pub(super) enum Queued {
     Gate(ResourceId, Now),
     GoAlone(ResourceId),
     Fence(NodeId),
+    QueryPower(NodeId),
     FeedWatchdog,
     ResetSelf(Fatal),
     Adopted(u64),

@@ -168,7 +168,10 @@ impl Engine {
         for (n, line) in lines.iter().enumerate() {
             let health = line.is_some_and(|line| line.cause == Cause::Health);
             if health && self.plan.lines[n] != *line {
-                self.groups[n].moved_at = Some(now);
+                let recent = self.groups[n].damping.filter(|(at, lasts)| now < *at + *lasts * 2);
+                let doubled = recent.map(|(_, lasts)| limits::DAMPING_LONGEST.min(lasts * 2));
+                let first = limits::DAMPING * self.config.timing.deadtime;
+                self.groups[n].damping = Some((now, first.max(doubled.unwrap_or_default())));
             }
             let wish = self.registers.prefer(GroupId::from_index(n));
             let Some(wish) = wish else { continue };
@@ -268,10 +271,9 @@ impl Engine {
         wake: &mut impl FnMut(Now),
     ) -> State {
         let n = group.index();
-        let damped_until =
-            self.groups[n].moved_at.map(|at| at + limits::DAMPING * self.config.timing.deadtime);
+        let damped_until = self.groups[n].damping.map(|(at, lasts)| at + lasts);
         damped_until.into_iter().for_each(&mut *wake);
-        let barred = self.is_barred(group);
+
         let waiting = self.waiting(now, group, members, wake);
         let clone = self.is_clone(group);
         let (unfit, scores) = self.promotions(group, members);
@@ -279,10 +281,7 @@ impl Engine {
         let (me, own) = (self.config.me, &self.groups[n]);
         let word = |node: NodeId| self.reported(node).and_then(|reported| reported.groups[n]);
         let has = |node: &NodeId| *node == me || word(*node).is_some();
-        let banned = |node: &NodeId| match *node == me {
-            true => barred,
-            false => word(*node).is_some_and(|word| word.banned),
-        };
+        let banned = |node: &NodeId| self.is_banned_on(*node, group);
         let rule = self.config.groups[n].health;
         let unwell = |node: &NodeId| rule.bars(self.health(*node));
         let holds = |node: &NodeId| {

@@ -64,11 +64,13 @@ impl Engine {
 
     /// Whether the instance here can be promoted, and has not lost the role if it had it.
     pub(super) fn may_have_role(&self, id: GroupId) -> bool {
-        let lost = |member: &ResourceId| {
-            self.is_role(*member) && self.resources[member.index()] == Member::Failed
-        };
+        self.own_fitness(id).is_some() && !self.has_lost_role(id)
+    }
+
+    pub(super) fn has_lost_role(&self, id: GroupId) -> bool {
         let mut members = self.config.groups[id.index()].members.iter();
-        self.own_fitness(id).is_some() && !members.any(lost)
+        members
+            .any(|member| self.is_role(*member) && self.resources[member.index()] == Member::Failed)
     }
 
     pub(super) fn is_role(&self, resource: ResourceId) -> bool {

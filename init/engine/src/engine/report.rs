@@ -65,6 +65,12 @@ impl Engine {
             }
             // The resource is down without a request, and its supervisor does not restart it.
             (_, Report::StartFailed | Report::Stopped) => self.start_failed(now, resource, false),
+            (_, Report::Deposed) => {
+                self.resources[n] = Member::Failed;
+                if let Some(group) = self.group_of(resource) {
+                    self.member_failed(now, group, resource);
+                }
+            }
             (_, Report::Failed) => {
                 self.resources[n] = Member::Failed;
                 if let Some(group) = self.group_of(resource) {

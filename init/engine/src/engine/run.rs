@@ -28,8 +28,10 @@ impl Engine {
             self.watch_servers(now, group);
             self.weigh(group);
             self.meet(now, group);
-            match (self.desired_state(now, group), self.groups[n].phase) {
-                (Desired::Run(cause), Phase::Idle) if self.may_take(now, group) => {
+            let desired = self.desired_state(now, group);
+            self.watch_suspension(now, group, desired);
+            match (desired, self.groups[n].phase) {
+                (Desired::Run(cause), _) if self.is_at_rest(group) && self.may_take(now, group) => {
                     self.begin(now, group, cause);
                 }
                 (Desired::Rest(reason), Phase::Starting | Phase::Running) => {
@@ -38,12 +40,12 @@ impl Engine {
                     }
                     self.end(now, group, reason);
                 }
-                (
-                    Desired::Yield,
-                    Phase::Starting | Phase::Running | Phase::Stopping | Phase::Blocked,
-                ) => {
+                (Desired::Rest(_), _) => self.groups[n].is_interrupted = false,
+                (Desired::Yield, Phase::Starting | Phase::Running) => {
+                    self.interrupt(now, group);
                     self.give_way(now, group);
                 }
+                (Desired::Yield, Phase::Stopping | Phase::Blocked) => self.give_way(now, group),
                 _ => {}
             }
             self.answer_copy(now, group);
@@ -128,11 +130,14 @@ impl Engine {
         let mut may = self.views.ballot().is_none_or(|ballot| ballot.coordinator == me);
         let guarded = self.config.groups[id.index()].guarded;
         let window = limits::MISSED * self.config.timing.keepalive;
+        // Otherwise a member that no longer hears this node may have gone on by itself or with the
+        // arbiter, whatever it reported last.
+        let trusts_reports = self.is_exclusive() && self.witness.is_none();
         for node in self.others() {
             // Another incarnation of that node wants to join. Its claims will be known soon.
             may &= !self.detection.peers[node.index()].knocks(now, window);
             may &= if self.is_member(node) {
-                self.has_let_go(node, id)
+                self.has_let_go(node, id) && (trusts_reports || self.renews(now, node))
             } else {
                 self.is_clear(now, node, guarded) && !self.decides_apart(node, id)
             };
@@ -226,17 +231,20 @@ impl Engine {
             return self.outbox.log(Event::Starting { group: id, epoch: 0, reason });
         }
         let (epoch, me) = (self.views.next_epoch(), self.config.me);
+        let resumes = self.would_resume(id);
         self.use_right(id);
         let over = self.groups[id.index()].newest_other(me);
         let group = &mut self.groups[id.index()];
         group.claim = Claim { hold: Hold::Holding, tenure: epoch, over };
         (group.yielding, group.release_by, group.kept) = (false, None, None);
+        (group.is_interrupted, group.suspended_until) = (false, None);
         let released = |node: NodeId| {
             let reported = self.reported(node);
             self.is_member(node)
                 && reported.is_some_and(|reported| reported.claim(id).hold == Hold::Released)
         };
         match over {
+            _ if resumes => self.outbox.log(Event::Resumed { group: id, epoch }),
             Some((_, from)) if !released(from) => {
                 let gone = self.gone(now, from).unwrap_or(Gone::Silent);
                 let removed = self.grants.absent[from.index()].evidence;
@@ -369,7 +377,9 @@ impl Engine {
         let file = &self.config.groups[id.index()];
         let down = |resource: &ResourceId| self.resources[resource.index()] == Member::Idle;
         let next = file.members.iter().rev().find(|resource| !down(resource)).copied();
-        if let Some(resource) = next {
+        if let Some(resource) = next
+            && self.groups[id.index()].suspended_until.is_none()
+        {
             self.stop(now, resource, reason);
         }
         self.let_go(id);

@@ -18,7 +18,19 @@ impl Engine {
         let orderly = planned && own.phase == Phase::Stopping && self.role() == MemberState::Member;
         let assigned = self.plan.lines[id.index()].map(|line| line.nodes);
         let next = assigned?.without(self.config.me).iter().next()?;
-        (orderly && self.is_heard(next)).then_some(next)
+
+        (orderly && self.is_heard(next) && !self.holds_up_other_group(id)).then_some(next)
+    }
+
+    /// Whether a group that this one needs is to move too, and waits for this one's stop. Services that
+    /// stayed for their last clients would delay both.
+    fn holds_up_other_group(&self, id: GroupId) -> bool {
+        let mut needed = self
+            .config
+            .orders
+            .iter()
+            .filter(|order| order.then == id && order.must && !self.is_clone(order.first));
+        needed.any(|order| !self.stays(order.first, &mut 0))
     }
 
     /// The member that released a group to this node, and may still answer for it.
@@ -85,7 +97,7 @@ impl Engine {
         cause.is_some()
     }
 
-    fn is_heard(&self, node: NodeId) -> bool {
+    pub(super) fn is_heard(&self, node: NodeId) -> bool {
         self.is_member(node) && self.alive(node).is_some()
     }
 }

@@ -16,6 +16,8 @@ pub(super) struct Watchdog {
     pub(super) granted: Option<Now>,
     /// The watchdog resets this machine at most this long after the last feeding.
     latest_reset: Now,
+    /// A feeding was left out because of a release.
+    is_starved: bool,
 }
 
 impl Engine {
@@ -30,6 +32,7 @@ impl Engine {
         self.watchdog = Watchdog {
             granted: Some(if kept { granted.min(file) } else { granted }),
             latest_reset: granted,
+            is_starved: false,
         };
         self.outbox.log(Event::Watchdog { granted });
         self.decide(now);
@@ -38,14 +41,18 @@ impl Engine {
     /// Feeds the watchdog, if that is still allowed.
     pub(super) fn feed_watchdog(&mut self, now: Now, ticked: bool) {
         let allowed = self.last_feeding().is_none_or(|last| now <= last);
-        if (ticked && allowed) || self.is_last_feeding_due(now) {
+        if (ticked && allowed) || self.is_extra_feeding_due(now) {
             self.outbox.push(Queued::FeedWatchdog);
         }
+        self.watchdog.is_starved = !allowed;
     }
 
-    /// Whether the time for the last feeding has come, and is not over yet.
-    pub(super) fn is_last_feeding_due(&self, now: Now) -> bool {
-        self.last_feeding().is_some_and(|last| now + self.punctuality() >= last && now <= last)
+    /// Whether it is time for the last feeding before a release, or for the first one after it. The
+    /// next tick may be too late for either.
+    pub(super) fn is_extra_feeding_due(&self, now: Now) -> bool {
+        self.last_feeding().map_or(self.watchdog.is_starved && !self.outbox.resetting, |last| {
+            now + self.punctuality() >= last && now <= last
+        })
     }
 
     /// When the watchdog may be fed for the last time while a guarded group is released.

@@ -76,3 +76,14 @@ fn the_newest_wish_of_both_parts_counts_everywhere() {
     world.run(ms(1000));
     assert!((A..=C).all(|n| !world.engine(n).standby(NodeId(2))));
 }
+
+#[test]
+fn setting_that_loses_in_a_merge_is_reported() {
+    let mut world = three(|_| ());
+    cut_off(&mut world);
+    standby(&mut world, A, 1);
+    world.command(B, Command::Standby(NodeId(1), false)).expect("taken");
+    heal(&mut world);
+    assert!(world.engine(B).standby(NodeId(1)));
+    assert_eq!([A, B].map(|n| world.said(n, "was overridden by one given to node1").len()), [0, 1]);
+}

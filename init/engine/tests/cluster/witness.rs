@@ -152,3 +152,38 @@ fn a_cluster_without_a_witness_does_not_ask() {
     assert!(engine.handle_witness(now, &[]).is_err());
     world.join(LAN);
 }
+
+#[test]
+fn group_resumes_without_a_restart_only_behind_a_gate_and_only_soon() {
+    for (has_gate, cut, starts) in [(true, 700, 1), (false, 700, 2), (true, 3000, 2)] {
+        let mut world = World::running(with_witness);
+        world.gate(A, has_gate);
+        world.set_wire(|_| Vec::new());
+        world.run(ms(cut));
+        assert!(!world.serves(A));
+        world.set_wire(|_| vec![ms(1)]);
+        world.until("node1 serves again", ms(2000), |w| w.serves(A));
+        assert_eq!(
+            world.machines[A].starts[crate::world::WEB.index()].len(),
+            starts,
+            "{has_gate}, {cut}"
+        );
+        assert_eq!(world.said(A, "this node ran on time").len(), 1);
+        assert_eq!(world.engine(A).lease_margin(), Some(Duration::ZERO));
+    }
+}
+
+#[test]
+fn stated_stall_is_survived_at_every_phase() {
+    for phase in (0..100).step_by(5) {
+        let mut world = World::running(with_witness);
+        let timing = world.engine(A).config().timing;
+        world.run(ms(500 + phase));
+        world.stall(A);
+        world.run(kodo_engine::timing::survived_stall(timing.lease, timing.keepalive));
+        world.unstall(A);
+        world.run(ms(1000));
+        assert_eq!(world.said(A, "the lease expired"), [""; 0], "phase {phase}");
+        assert_eq!(world.said(A, "this node stalled").len(), 1, "phase {phase}");
+    }
+}

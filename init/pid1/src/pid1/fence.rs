@@ -30,13 +30,16 @@ impl Pid1 {
                 }
                 self.give(Input::Fenced(node, result.is_ok()));
             }
+            Some((FromFence::Power(node, is_off), _)) if self.fenced_name(node).is_some() => {
+                self.give(Input::Power(node, is_off));
+            }
             Some((FromFence::StaysOff(node, why), _)) => {
                 if let Some(name) = self.fenced_name(node) {
                     let text = format!("{name} was fenced and did not power on again: {why}");
                     self.note(Level::Alert, &text);
                 }
             }
-            None => {}
+            Some((FromFence::Power(..), _)) | None => {}
         }
     }
 

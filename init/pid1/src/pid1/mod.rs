@@ -31,6 +31,7 @@ mod processes;
 mod proxy;
 mod reload;
 mod slots;
+mod stalls;
 mod supervise;
 mod volume;
 
@@ -124,6 +125,7 @@ pub(crate) struct Pid1 {
     reload: Reload,
     watchdog: Option<Feeder>,
     checks_due: Duration,
+    stalls: stalls::Stalls,
     panel: panel::Panel,
     /// Whether the first VIP is still to be bound, which the log reports.
     booting: bool,
@@ -179,6 +181,7 @@ impl Pid1 {
             reload: Reload::new(parts.active, parts.running),
             watchdog: None,
             checks_due: Duration::ZERO,
+            stalls: stalls::Stalls::new(),
             panel: panel::Panel::default(),
             booting: true,
             binding: None,
@@ -243,8 +246,10 @@ impl Pid1 {
         }
         self.end_balancer_waits(now);
         self.hurry_links(now);
+        self.explain_stall(now);
         if now >= self.checks_due {
             self.checks_due = now + CHECKS;
+            self.stalls.sample();
             self.ping(now);
             self.watch_missing(now);
             self.watch_bonds(now);

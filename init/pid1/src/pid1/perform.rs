@@ -115,6 +115,16 @@ impl Pid1 {
             }
             Output::GoAlone(volume) => self.go_alone(volume),
             Output::Fence(node) => self.fence(node),
+            Output::QueryPower(node) => {
+                // Without an answer, the node asks again.
+                self.processes
+                    .try_send(Process::Fence, &kodo_processes::fence::ToFence::Query(node));
+            }
+            Output::CountFrames(port) => {
+                if let Some(frames) = self.ports.received(port) {
+                    self.node.handle(kodo_sys::clock::boottime(), Input::Frames(port, frames));
+                }
+            }
             Output::Persist(serial, table) => self.persist(serial, &table),
             Output::FeedWatchdog => {
                 if let Some(watchdog) = &self.watchdog {
@@ -128,6 +138,7 @@ impl Pid1 {
             Output::Halt(halt) => self.halt(halt),
             Output::Log(line) => {
                 self.panel.event_at = line.at;
+                self.stalls.notice(&line.fact);
                 self.processes.log(line);
             }
             Output::Reload(service) => {

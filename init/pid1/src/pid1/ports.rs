@@ -79,6 +79,11 @@ impl Ports {
         self.ports.get(usize::from(port.0))?.sockets[kind as usize].as_ref()
     }
 
+    /// How many frames a port with ping targets has received.
+    pub(super) fn received(&self, port: Port) -> Option<u64> {
+        kodo_sys::link::received(self.socket(port, Socket::Replies)?, self.link(port)?)
+    }
+
     /// The socket for the DHCP client, and the hardware address of its port, if that has carrier.
     pub(super) fn dhcp(&self) -> Option<(&PacketSocket, [u8; 6])> {
         let mut ready = self.ports.iter().filter(|io| io.carrier);

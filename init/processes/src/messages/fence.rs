@@ -10,6 +10,8 @@ pub enum ToFence {
     Setup(Vec<FencedNode>),
     /// Switch this node off at once. Answered by `Off`.
     Off(NodeId),
+    /// Query the power of this node. Answered by `Power`.
+    Query(NodeId),
 }
 
 /// A node and the controllers that switch it off.
@@ -32,4 +34,6 @@ pub enum FromFence {
     Checked(NodeId, Result<(), String>),
     /// The node was fenced, and could not be powered on again for this reason.
     StaysOff(NodeId, String),
+    /// To `Query`: whether the node is off for certain.
+    Power(NodeId, bool),
 }

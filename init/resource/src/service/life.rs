@@ -251,7 +251,10 @@ impl Service {
             true => self.role.demote(until, at_once),
             false => self.role.note(false, true),
         };
-        self.follow(now, follows);
+        match (follows, self.phase) {
+            (Follows::Kill, Phase::Ready { .. }) => self.fail(now, FailedWhy::Deposed),
+            _ => self.follow(now, follows),
+        }
         if let Phase::Killing { give_up, .. } = &mut self.phase {
             // a failed kill was already reported: this command gets its own answer
             give_up.get_or_insert(after(now, limits::KILL_TIMEOUT));

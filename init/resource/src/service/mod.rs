@@ -135,6 +135,8 @@ pub enum FailedWhy {
     Busy,
     /// A hook that promotes or demotes it failed, or was too late.
     Role,
+    /// It was killed, because its role had to end without a hook.
+    Deposed,
 }
 
 /// Why a service is not restarted.

@@ -384,6 +384,8 @@ impl World {
             | Output::Reload(_)
             | Output::Drill(_)
             | Output::GoAlone(_)
+            | Output::QueryPower(_)
+            | Output::CountFrames(_)
             | Output::Fence(_) => return,
         };
         let to = &mut self.sides[1 - at].arriving;

@@ -229,13 +229,14 @@ fn capture_of_a_flood_and_half_a_million_connections_cause_no_failover() {
     let Some(site) = Site::start(prompt, 1400) else { return };
     let Site { story, outside, inside, .. } = &site;
     let mut pauses = Pauses::watch(story);
-    let mut undisturbed = |before| {
+    let before = story.now();
+    let mut undisturbed = || {
         for node in story.nodes() {
             pauses.assert_unsaid(story, &node, &["is dead", "failover", "director: stop"], before);
         }
     };
 
-    let (before, flood) = (story.now(), saturate(outside, VIP.into()));
+    let flood = saturate(outside, VIP.into());
     // Longer than the life of an ordinary connection to the API.
     let summary =
         site.done(&format!("capture {NODE1} --ca tls/authority.crt --time 70s --json -w flood"));
@@ -248,22 +249,20 @@ fn capture_of_a_flood_and_half_a_million_connections_cause_no_failover() {
             && summary["packets"].as_u64() > Some(1000)
             && !kept.contains("5580")
     );
-    undisturbed(before);
+    undisturbed();
 
     // A flow of an unknown protocol lasts ten minutes. A stray TCP segment would expire before it is listed.
     let tables = [
-        ("flow", "conntrack-table", inside, [10, 1, 0, 1], [192, 168, 0, 50], Packet::Unknown),
-        ("balanced", "ipvs-table", outside, VIP, VIP, Packet::Udp),
+        ("flow", "conntrack-table", inside, [192, 168, 0, 50], Packet::Unknown),
+        ("balanced", "ipvs-table", outside, VIP, Packet::Udp),
     ];
     for host in [inside, outside] {
         host.ip("route add blackhole 172.16.0.0/16");
     }
-    for (kind, table, host, gateway, to, packet) in tables {
-        let pings = host.enter(|| kodo_sys::icmp::Echo::open(gateway.into(), None));
-        let pings = pings.expect("a socket");
+    for (kind, table, host, to, packet) in tables {
         let mut packets = Flood::new(host, SocketAddrV4::new(to.into(), 7000), packet);
         story.waits("a large table", 10 * SOON, |_| {
-            packets.send_gently(20_000, &pings);
+            packets.send(20_000, 5000);
             let status = story.admin("node1").status().ok()?;
             status["limits"]
                 .as_array()?
@@ -273,7 +272,7 @@ fn capture_of_a_flood_and_half_a_million_connections_cause_no_failover() {
                 })
                 .then_some(())
         });
-        let (before, began) = (story.now(), Instant::now());
+        let began = Instant::now();
         let list = outside.run(&mut site.command(TOKEN, &format!("connections --kind {kind}")));
         let count = String::from_utf8_lossy(&list.stdout).lines().count() as u64;
         println!(">> {count} connections of the kind {kind} listed in {:?}", began.elapsed());
@@ -282,7 +281,7 @@ fn capture_of_a_flood_and_half_a_million_connections_cause_no_failover() {
             "{}",
             String::from_utf8_lossy(&list.stderr)
         );
-        undisturbed(before);
+        undisturbed();
     }
     site.story.measured();
 }

@@ -43,6 +43,29 @@ fn a_dead_node_is_fenced_and_powered_on_again() {
     story.end();
 }
 
+#[test]
+#[ignore = "long"]
+fn cut_of_ten_minutes_never_powers_the_active_node_off() {
+    let story = Story::dark_on(PAIR.with([NO_PING, BMCS].concat().leak()), |_| {});
+    with_controllers(&story.lab, || {
+        story.lab.power_on_all().expect("power");
+        story.settled();
+        let ((active, standby), before) = (story.roles(SOON), story.now());
+        let serving = process(&story, &active);
+        story.isolate(&active);
+        story.watch(std::time::Duration::from_secs(600));
+        assert_eq!(process(&story, &active), serving);
+        story.undisturbed(&active, before);
+        assert!(story.said(&active, "was fenced", before));
+        assert_eq!(story.admin(&standby).status().expect("a status")["holdup"], "unmet-peer");
+
+        // The standby has booted alone, and starts once its peer is off.
+        story.lab.power_off(&active).expect("power");
+        story.served_by(&standby, SOON);
+    });
+    story.measured();
+}
+
 /// With a mirrored volume.
 #[test]
 #[ignore = "long"]

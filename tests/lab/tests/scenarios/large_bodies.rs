@@ -46,6 +46,8 @@ fn twenty_clients_upload_and_slowly_download_100_mb_each() {
     let story =
         Story::dark_on(sites::import("uploads", "nginx.conf").0.serving(&[80]), |options| {
             options.memory_mb = 512;
+            // The lab's own client waits behind these bodies.
+            options.probe.timeout = Duration::from_secs(30);
             options.probe.connect_only();
         });
     let client = Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24"]);
@@ -74,7 +76,6 @@ fn twenty_clients_upload_and_slowly_download_100_mb_each() {
             );
         }
     });
-    // The lab's own client waits behind these bodies, so it shows only that nothing has moved.
-    assert_eq!((story.serving(PATIENCE), story.takeovers(before)), (active, Vec::new()));
+    story.undisturbed(&active, before);
     story.end();
 }

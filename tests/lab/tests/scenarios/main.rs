@@ -53,6 +53,7 @@ mod services;
 mod shared;
 mod sites;
 mod sql;
+mod stalls;
 mod state;
 mod suites;
 mod synced;

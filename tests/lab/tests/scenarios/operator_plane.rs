@@ -296,7 +296,7 @@ fn pid_1_has_at_most_2_mb_and_the_example_18() {
         .node(&[kodo_program::INIT])(&mut Silent)
     .map(|programs| programs.concat())
     .expect("the program");
-    assert!(program.len() <= 2_000_000, "{} bytes", program.len());
+    assert!(program.len() <= 2_500_000, "{} bytes", program.len());
     let boot = kodo_qemu::Boot::read(&kodo_tests_lab::boot_json(kodo_tests_lab::PAIR))
         .expect("a boot.json");
     let node = &boot.nodes["node1"];

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::load::{Flood, Packet};
 use kodo_tests_lab::site::{Monitor, WEBHOOK};
-use kodo_tests_lab::traffic::{Echo, Page, clock, connect, echo_server, line, web_server};
+use kodo_tests_lab::traffic::{Echo, Page, Running, clock, connect, echo_server, line, web_server};
 use kodo_tests_lab::{Cluster, DIRECTORS, Desk, Story, named};
 
 const SOON: Duration = Duration::from_secs(60);
@@ -50,11 +50,15 @@ fn vip(port: u16) -> SocketAddrV4 {
 }
 
 /// Runs a scenario on a pair with this much memory. It gets the client, and a way to end all servers.
-fn with_pair(memory_mb: u32, scenario: impl FnOnce(&Story, &Host, &Monitor, &mut dyn FnMut())) {
+fn with_pair(
+    cluster: Cluster,
+    memory_mb: u32,
+    scenario: impl FnOnce(&Story, &Host, &Monitor, &mut dyn FnMut()),
+) {
     if let Some(reason) = hosts::obstacle() {
         return kodo_tests_skip::skip(reason);
     }
-    let story = Story::sized(CLUSTER.serving(&[]), memory_mb);
+    let story = Story::sized(cluster.serving(&[]), memory_mb);
     let client = Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24"]);
     let hosts = [("a", "10.1.0.21/24"), ("b", "10.1.0.22/24")].map(|(name, address)| {
         let host = Host::join(&story.lab, "lan2", name, &[address]);
@@ -117,7 +121,7 @@ fn reboot_standby(story: &Story) -> Duration {
 #[test]
 #[ignore = "long"]
 fn half_a_million_entries_survive_moves_and_reach_a_rebooted_standby() {
-    with_pair(768, |story, client, monitor, _| {
+    with_pair(CLUSTER, 768, |story, client, monitor, _| {
         let mut old = Echo::open(client, vip(ECHO).into(), 100);
         old.sort_by(|one, other| one.server.cmp(&other.server));
         // For five seconds after a takeover, the active node adopts unknown connections.
@@ -149,7 +153,7 @@ fn half_a_million_entries_survive_moves_and_reach_a_rebooted_standby() {
 #[test]
 #[ignore = "long"]
 fn full_table_refuses_new_clients_and_keeps_the_others() {
-    with_pair(224, |story, client, monitor, _| {
+    with_pair(CLUSTER, 224, |story, client, monitor, _| {
         let mut old = Echo::open(client, vip(ECHO).into(), 10);
         let series = ["kodo_limit", "kodo_limit_used"]
             .map(|metric| format!("{metric}{{limit=\"ipvs-table\",service=\"\"}}"));
@@ -175,7 +179,7 @@ fn full_table_refuses_new_clients_and_keeps_the_others() {
 #[test]
 #[ignore = "long"]
 fn proxy_beside_balancers_is_moved_drained_and_loses_its_servers() {
-    with_pair(256, |story, client, monitor, end_servers| {
+    with_pair(CLUSTER, 256, |story, client, monitor, end_servers| {
         move_keeps_all(story, client, ["node1", "node2"], &mut []);
 
         let desk = Desk::new("tables", CLUSTER);
@@ -211,5 +215,32 @@ fn proxy_beside_balancers_is_moved_drained_and_loses_its_servers() {
         story.waits("a critical alert", SOON, |_| {
             monitor.problems().contains(&"no-server".into()).then_some(())
         });
+    });
+}
+
+#[test]
+#[ignore = "long"]
+fn unpaced_flood_that_fills_the_table_moves_nothing() {
+    let steady = [&WORDS[..], &[("profile = \"lab\"", "profile = \"steady\"")]].concat();
+    with_pair(DIRECTORS.with(steady.leak()), 224, |story, client, _, _| {
+        let (mut open, before) = (Echo::open(client, vip(ECHO).into(), 10), story.now());
+        let mut packets = Flood::new(client, vip(FLOWS), Packet::Udp);
+        let flood = Running::on(client, move || packets.send(20_000, u32::MAX));
+        // Twice as long as a flood excuses unanswered pings.
+        story.watch(Duration::from_secs(60));
+        story.says("node1", "entries of the connection table", before, LONG);
+        story.watch(Duration::from_secs(30));
+        drop(flood);
+        story.status("node1", "a full table", SOON, |status| {
+            let table =
+                status["limits"].as_array()?.iter().find(|limit| limit["kind"] == "ipvs-table")?;
+            (table["used"].as_u64()? >= table["limit"].as_u64()?).then(|| println!("{table}"))
+        });
+        assert_eq!(Echo::working(&mut open), 10);
+        for (node, harm) in
+            [("node1", "director: stopping"), ("node1", "is dead"), ("node2", "is dead")]
+        {
+            assert!(!story.said(node, harm, before), "{node}: {harm}");
+        }
     });
 }

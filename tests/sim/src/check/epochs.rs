@@ -7,7 +7,7 @@
 
 use core::time::Duration;
 
-use kodo_node::status::{Name, Status};
+use kodo_engine::{Engine, GroupId, NodeId};
 
 use crate::check::Found;
 use crate::check::hearing::Hearing;
@@ -15,7 +15,7 @@ use crate::clock::At;
 use crate::machine::Machine;
 use crate::plan::Plan;
 
-/// Interval between two status requests.
+/// Interval between two readings.
 const EVERY: Duration = Duration::from_millis(40);
 /// How long the separate decisions of two halves show in each other's status.
 const MEMORY: Duration = Duration::from_secs(3);
@@ -31,7 +31,7 @@ pub(crate) struct Epochs {
 struct Said {
     view: u64,
     /// By group: the tenure's epoch, and its holder.
-    tenures: Vec<(u64, Option<Name>)>,
+    tenures: Vec<(u64, Option<NodeId>)>,
 }
 
 impl Epochs {
@@ -55,32 +55,29 @@ impl Epochs {
         due
     }
 
-    pub(crate) fn status(
+    pub(crate) fn look(
         &mut self,
         now: At,
         id: usize,
-        status: &Status,
+        engine: &Engine,
         machines: &[Machine],
         hearing: &Hearing,
     ) -> Found {
-        let position = |name: &Name| status.nodes.iter().position(|node| node.name == *name);
-        let parted = |old: &Name, new: &Name| {
-            let (Some(old), Some(new)) = (position(old), position(new)) else {
-                return false;
-            };
+        let parted = |old: &NodeId, new: &NodeId| {
+            let (old, new) = (old.index(), new.index());
             [(old, new), (id, old), (id, new)]
                 .into_iter()
                 .any(|(a, b)| hearing.parted(now, a, b, MEMORY, machines))
         };
         let said = &mut self.said[id];
-        let view = status.view.as_ref().map_or(said.view, |view| view.epoch);
+        let view = engine.view().map_or(said.view, |view| view.epoch);
         let mut found = None;
         if view < said.view {
             found = Some(format!("view epoch fell from {} to {view}", said.view));
         }
         said.view = view;
         for (group, (tenure, holder)) in said.tenures.iter_mut().enumerate().take(self.groups) {
-            let says = &status.groups[group];
+            let says = engine.group(GroupId::from_index(group));
             let number = group + 1;
             if says.epoch < *tenure {
                 let epoch = says.epoch;
@@ -92,13 +89,13 @@ impl Epochs {
                 && !parted(old, new)
             {
                 found = Some(format!(
-                    "group {number} went from {old} to {new} under epoch {} after {tenure}",
+                    "group {number} went from {old:?} to {new:?} under epoch {} after {tenure}",
                     says.epoch
                 ));
             }
             *tenure = says.epoch;
             if says.holder.is_some() {
-                holder.clone_from(&says.holder);
+                *holder = says.holder;
             }
         }
         found.map(|text| ("4", text))

@@ -46,6 +46,8 @@ pub(crate) struct Exclusive {
     named: Vec<Vec<Vec<Option<At>>>>,
     /// Until when a machine that was paused may still answer.
     grace: Vec<At>,
+    /// Until when a machine whose PID 1 did not run may still have a role.
+    demotes_by: Vec<At>,
 }
 
 impl Exclusive {
@@ -60,6 +62,7 @@ impl Exclusive {
             promotable: (0..groups).map(|group| plan.cluster.promotable(group)).collect(),
             named: vec![vec![vec![None; machines]; machines]; groups],
             grace: vec![Duration::ZERO; machines],
+            demotes_by: vec![Duration::ZERO; machines],
         }
     }
 
@@ -105,6 +108,9 @@ impl Exclusive {
     /// Gives a machine that was paused a short time to notice. Its clocks stood still, so it trusts
     /// its lease to the end.
     pub(crate) fn ails(&mut self, now: At, id: usize, old: Ills, new: Ills) {
+        if old.still() || old.stuck {
+            self.demotes_by[id] = now + YIELD;
+        }
         if old.paused && !new.paused {
             self.grace[id] = now + self.bounds[id].lease + YIELD;
         }
@@ -139,7 +145,13 @@ impl Exclusive {
             let guarded = self.bounds[0].is_guarded(group);
             let acts = |id: &usize| match guarded {
                 true => machines[*id].runs(group, now),
-                false if self.promotable[group] && machines[*id].has_role(group) => true,
+                false
+                    if self.promotable[group]
+                        && machines[*id].has_role(group)
+                        && now > self.demotes_by[*id] =>
+                {
+                    true
+                }
                 false => machines[*id].speaks(group, now),
             };
             let holders: Vec<_> = (0..machines.len()).filter(acts).collect();
@@ -183,7 +195,8 @@ impl Exclusive {
             Some(since) => format!("and hear each other for {} ms", (now - since).as_millis()),
         };
         let (a, b, vip) = (Name(a), Name(b), Vip(group));
-        Some(("1", format!("{a} and {b} both have the {vip}, {why}")))
+        let role = if self.promotable[group] { " or its role" } else { "" };
+        Some(("1", format!("{a} and {b} both have the {vip}{role}, {why}")))
     }
 
     /// When one of two machines that hear each other again must have fallen silent: soon after it

@@ -10,7 +10,7 @@ use kodo_engine::limits;
 
 use crate::clock::At;
 use crate::cluster::{self, LAN_PORT};
-use crate::machine::Machine;
+
 use crate::packet::Mac;
 use crate::plan::{Fault, File, Plan, Policy, Wish};
 
@@ -38,7 +38,7 @@ impl Liveness {
     /// back. A member that did not answer proposals waits out its longest back-off. A move for
     /// reachability is damped. A service restarts after its longest pause, or a group waits until
     /// its failures expire. An address is checked once more, and a node waits for its holder to
-    /// find it free. The service starts.
+    /// find it free. The service starts, and ends on the old node of a planned move.
     pub(crate) fn new(plan: &Plan, timing: &Timing) -> Liveness {
         let dead = timing.deadtime;
         let machines = || plan.machines.iter().take(plan.cluster.nodes);
@@ -62,11 +62,14 @@ impl Liveness {
                     | Fault::RefusedNet(_)
                     | Fault::Unkillable(_)
                     | Fault::IgnoreTerm(_)
+                    | Fault::SlowNet(..)
+                    | Fault::DeadNet(_)
+                    | Fault::Operator(_, Wish::Drill)
             )
         });
         let mut bound = longest(|m| m.boot) + longest(|m| m.negotiation) + Duration::from_secs(1);
         bound += dead * (limits::BACKOFF + limits::DAMPING + 4);
-        bound += longest(|m| m.startup) * 2;
+        bound += longest(|m| m.startup) * 2 + kodo_node::limits::LINGER;
         if stuck {
             bound += plan.cluster.watchdog + Duration::from_secs(4);
         }
@@ -123,7 +126,7 @@ impl Liveness {
         }
     }
 
-    pub(crate) fn healed(&mut self, now: At, _machines: &[Machine]) {
+    pub(crate) fn healed(&mut self, now: At) {
         self.healed = now;
     }
 

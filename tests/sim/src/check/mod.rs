@@ -4,7 +4,10 @@
 //! are used only for promises about these reports (epochs). The first broken promise ends a run.
 
 mod bounds;
+mod causes;
+mod demand;
 mod doubled;
+mod endurance;
 mod epochs;
 mod exclusive;
 mod hearing;
@@ -16,9 +19,9 @@ mod vigil;
 use core::fmt;
 use core::time::Duration;
 
+use kodo_engine::Engine;
 use kodo_engine::config::Timing;
 use kodo_engine::surface::Fatal;
-use kodo_node::status::Status;
 
 use crate::clock::At;
 use crate::facts::Facts;
@@ -29,7 +32,9 @@ use crate::plan::{Machine as Name, Part, Plan, Wish};
 use crate::story::Stamp;
 
 use bounds::Bounds;
+use causes::Causes;
 use doubled::Doubled;
+pub(crate) use endurance::Endurance;
 use epochs::Epochs;
 use exclusive::Exclusive;
 use hearing::Hearing;
@@ -75,6 +80,7 @@ pub(crate) struct Checks {
     liveness: Liveness,
     vigil: Vigil,
     doubled: Doubled,
+    causes: Causes,
     broken: Option<Violation>,
 }
 
@@ -94,6 +100,7 @@ impl Checks {
             takeover: Takeover::new(plan, bounds.clone()),
             epochs: Epochs::new(plan),
             liveness: Liveness::new(plan, slowest),
+            causes: Causes::new(plan, slowest),
             vigil: Vigil::new(plan, bounds),
             doubled: Doubled::default(),
             broken: None,
@@ -209,9 +216,29 @@ impl Checks {
         self.found(now, found);
     }
 
-    pub(crate) fn resets_itself(&mut self, now: At, id: usize, fatal: Fatal) {
-        let found = self.vigil.resets_itself(now, id, fatal);
-        self.found(now, found);
+    pub(crate) fn resets_itself(&mut self, now: At, id: usize, fatal: Fatal, machine: &Machine) {
+        self.found(now, self.causes.resets_itself(now, id, fatal, machine));
+    }
+
+    pub(crate) fn member_failed(&mut self, now: At, id: usize, member: &str, machine: &Machine) {
+        self.found(now, self.causes.member_failed(now, id, member, machine));
+    }
+
+    /// Checks a gate that has closed by itself.
+    pub(crate) fn lease_lapsed(&mut self, now: At, id: usize, is_shared: bool) {
+        if is_shared {
+            self.broken("1", now, &format!("connections pass on {} after its lease", Name(id)));
+        }
+        self.found(now, self.causes.lease_lapsed(now, id));
+    }
+
+    /// Records that a controller has confirmed a power-off.
+    pub(crate) fn fenced(&mut self, id: usize) {
+        self.takeover.fenced(id);
+    }
+
+    pub(crate) fn fenced_each_other(&mut self, now: At) {
+        self.found(now, self.causes.fenced_each_other(now));
     }
 
     /// Records that a node accepted an operator's order.
@@ -227,18 +254,18 @@ impl Checks {
         self.liveness.obeyed(wish);
     }
 
-    pub(crate) fn wants_status(&mut self, now: At, id: usize) -> bool {
+    pub(crate) fn wants_epochs(&mut self, now: At, id: usize) -> bool {
         self.epochs.wants(now, id)
     }
 
-    pub(crate) fn status(&mut self, now: At, id: usize, status: &Status, machines: &[Machine]) {
-        let found = self.epochs.status(now, id, status, machines, &self.hearing);
+    pub(crate) fn epochs(&mut self, now: At, id: usize, engine: &Engine, machines: &[Machine]) {
+        let found = self.epochs.look(now, id, engine, machines, &self.hearing);
         let found = found.map(|(promise, text)| (promise, format!("{}: {text}", Name(id))));
         self.found(now, found);
     }
 
-    pub(crate) fn healed(&mut self, now: At, machines: &[Machine]) {
-        self.liveness.healed(now, machines);
+    pub(crate) fn healed(&mut self, now: At) {
+        self.liveness.healed(now);
     }
 
     /// Checks the cluster in the healed phase. True if the run can show nothing more.

@@ -1,5 +1,5 @@
-//! Promise 3: no takeover begins before the old holder confirmed its stop, was confirmed restarted,
-//! or was silent for its own W.
+//! Promise 3: no takeover begins before the old holder confirmed its stop, was confirmed restarted
+//! or fenced, or was silent for its own W.
 //!
 //! Owns, by group and machine, how its last tenure ended. A stop is confirmed when the kernel has
 //! removed the address.
@@ -62,10 +62,16 @@ impl Takeover {
     pub(crate) fn life_ends(&mut self, id: usize, machines: &[Machine]) {
         // The address may have been bound without the others ever hearing that this ended.
         let machine = &machines[id];
-        for (tenure, bound) in self.tenure.iter_mut().zip(&machine.kernel.bound) {
+        for (tenure, bound) in self.tenure.iter_mut().zip(&machine.kernel.held) {
             if *bound {
                 tenure[id] = Tenure::Unconfirmed(machine.life);
             }
+        }
+    }
+
+    pub(crate) fn fenced(&mut self, id: usize) {
+        for tenure in &mut self.tenure {
+            tenure[id] = Tenure::None;
         }
     }
 
@@ -97,7 +103,8 @@ impl Takeover {
                 // Confirmed restarted.
                 continue;
             }
-            let since = heard.map_or(me.plan.uptime, |(_, local)| local);
+            // A grant of an earlier incarnation is older than this kernel's boot.
+            let since = heard.map_or(Duration::ZERO, |(_, local)| local);
             // The old holder's own bound counts, whatever the taker's file says.
             let wait = self.bounds[other].wait_of(group);
             let silent = me.clock.local(now).saturating_sub(since);

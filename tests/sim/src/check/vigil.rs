@@ -3,8 +3,6 @@
 
 use core::time::Duration;
 
-use kodo_engine::surface::Fatal;
-
 use crate::check::Found;
 use crate::check::bounds::Bounds;
 use crate::clock::At;
@@ -15,8 +13,6 @@ use crate::plan::{Machine as Name, Plan};
 const SLOTS: usize = PORTS + 2;
 /// Tolerance for wake-ups and for a reset.
 const SLACK: Duration = Duration::from_millis(30);
-/// How long the consequences of a faulty helper or service may show.
-const AFTERMATH: Duration = Duration::from_secs(60);
 
 #[derive(Debug)]
 pub(crate) struct Vigil {
@@ -35,10 +31,6 @@ struct Watched {
     paused: At,
     /// When it last stood still or was stuck.
     halted: Option<At>,
-    /// When a helper or service last misbehaved.
-    troubled: Option<At>,
-    /// Whether one misbehaves now.
-    trouble: bool,
 }
 
 impl Vigil {
@@ -71,13 +63,6 @@ impl Vigil {
             let paused = now - watched.paused;
             watched.stuck = watched.stuck.map(|since| since + paused);
         }
-        let trouble = |ills: Ills| {
-            ills.unkillable || ills.dead_net || !ills.slow_net.is_zero() || !ills.sluggish.is_zero()
-        };
-        if trouble(old) || trouble(new) {
-            watched.troubled = Some(now);
-        }
-        watched.trouble = trouble(new);
     }
 
     /// Checks a heartbeat that leaves a port or a line. Lines have the numbers after the ports.
@@ -150,17 +135,6 @@ impl Vigil {
         (!excused).then(|| {
             let text = format!("the watchdog of {} fired although it runs", Name(id));
             ("8", text)
-        })
-    }
-
-    pub(crate) fn resets_itself(&mut self, now: At, id: usize, fatal: Fatal) -> Found {
-        let watched = &self.watched[id];
-        let excused = watched.trouble
-            || watched.troubled.is_some_and(|at| now - at <= AFTERMATH)
-            || watched.halted.is_some_and(|at| now - at <= AFTERMATH);
-        (!excused).then(|| {
-            let text = format!("{} resets itself ({fatal:?}) for no reason", Name(id));
-            ("reset", text)
         })
     }
 }

@@ -214,7 +214,12 @@ pub(super) const VOLUME_OLD_COPY_BOOTS: Scenario = Scenario {
     make: |draft| {
         fence::pair(draft);
         with_volume(draft);
-        let at = draft.moment();
+        let at = draft.moment() + secs(4);
+        if draft.rng.chance(500) {
+            // The same without the boot, because the holder cannot switch it off.
+            draft.fault(at - secs(4), secs(74), unreplicated());
+            draft.fault(at, secs(70), Fault::NoFence(1));
+        }
         draft.fault(at, secs(70), cut());
     },
     judge: |plan, facts, _| {

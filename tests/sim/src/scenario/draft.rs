@@ -8,7 +8,8 @@ use kodo_engine::config::Timing;
 use crate::clock::At;
 use crate::cluster;
 use crate::plan::{
-    ClusterPlan, Episode, Fault, File, MachinePlan, On, Part, Plan, Policy, Way, Wire, Wish,
+    ClusterPlan, Episode, FOR_GOOD, Fault, File, MachinePlan, On, Part, Plan, Policy, Way, Wire,
+    Wish,
 };
 use crate::rng::Rng;
 
@@ -78,11 +79,15 @@ pub fn calm(seed: u64) -> Plan {
             inside: false,
             router: None,
             servers: None,
+            balancer: false,
+            times: None,
+            boot_wait: None,
         },
         machines: vec![machine(0), machine(1)],
         wires: Vec::new(),
         episodes: Vec::new(),
         healed: SETTLED,
+        endures: None,
         calm: secs(3),
         patience: None,
     }
@@ -242,7 +247,10 @@ impl Draft {
             // Firmware and loader run before the kernel's clock starts.
             machine.uptime = machine.uptime.min(machine.boot * 9 / 10);
         }
-        let last = plan.episodes.iter().map(|episode| episode.until).max();
+        let change = |episode: &Episode| {
+            if episode.until == FOR_GOOD { episode.from } else { episode.until }
+        };
+        let last = plan.episodes.iter().map(change).max();
         plan.healed = plan.healed.max(last.unwrap_or_default() + ms(10));
         self.plan
     }

@@ -362,7 +362,7 @@ pub(super) const BIG_CLUSTER: Scenario = Scenario {
         for _ in 0..draft.rng.range(1, 6) {
             let (from, lasts) =
                 (at + draft.rng.time(ms(0), secs(5)), draft.rng.time(ms(100), secs(4)));
-            let fault = super::chaos::any(draft);
+            let fault = super::random::any_fault(draft);
             draft.fault(from, lasts, fault);
         }
     },

@@ -4,7 +4,6 @@
 
 mod availability;
 mod boots;
-mod chaos;
 mod data;
 mod disks;
 mod draft;
@@ -17,6 +16,7 @@ mod nodes;
 mod operators;
 mod parts;
 mod policy;
+mod random;
 mod reload;
 mod roles;
 mod routed;
@@ -50,6 +50,10 @@ pub struct Scenario {
 }
 
 impl Scenario {
+    pub(crate) fn is_random(&self) -> bool {
+        self.name == random::RANDOM.name
+    }
+
     /// The plan of this seed.
     #[must_use]
     pub fn plan(&self, seed: u64) -> Plan {
@@ -163,6 +167,7 @@ static ALL: &[Scenario] = &[
     reload::RELOAD_COORDINATOR_DIES,
     witness::WITNESS_POWER_LOSS,
     witness::WITNESS_LOST,
+    witness::WITNESS_FAR,
     witness::WITNESS_RESTARTS,
     witness::WITNESS_AND_SPLIT,
     witness::WITNESS_SWINGS,
@@ -200,7 +205,7 @@ static ALL: &[Scenario] = &[
     servers::SERVERS_DOWN,
     servers::SERVERS_FLAP,
     servers::SERVERS_LAST_RESORT,
-    chaos::RANDOM,
+    random::RANDOM,
 ];
 
 /// All scenarios, the general random run last.

@@ -194,3 +194,23 @@ pub(super) const WITNESS_EVEN_SPLIT: Scenario = Scenario {
         })
     },
 };
+
+/// The standby dies beside a distant witness. Either the status has warned of that, or clients notice nothing.
+pub(super) const WITNESS_FAR: Scenario = Scenario {
+    name: "witness-far",
+    make: |draft| {
+        pair(draft);
+        draft.profile("prompt");
+        let delay = draft.rng.time(ms(5), ms(90));
+        draft.plan.wires.push((
+            crate::plan::Wire::Witness,
+            crate::plan::Quality { delay, ..Default::default() },
+        ));
+        let at = draft.moment();
+        draft.fault(at, secs(3), Fault::PowerCut(1));
+    },
+    judge: |plan, facts, story| match facts.slow_witness {
+        true => expect(plan.wires[0].1.delay > ms(35), || "a near witness counts as slow".into()),
+        false => undisturbed(plan, facts, story),
+    },
+};

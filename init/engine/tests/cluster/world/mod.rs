@@ -575,7 +575,9 @@ impl World {
                 assert!(self.machines[n].acts[resource.index()], "announces what it does not have");
                 self.machines[n].announced += 1;
             }
-            Effect::GoAlone(_) | Effect::Fence(_) => unreachable!("no file here asks for it"),
+            Effect::GoAlone(_) | Effect::Fence(_) | Effect::QueryPower(_) => {
+                unreachable!("no file here asks for it")
+            }
             Effect::Persist(serial, block) => {
                 let disk = &mut self.machines[n].disk;
                 assert!(disk.stuck.is_empty(), "one write at a time");

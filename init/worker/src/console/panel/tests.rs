@@ -55,6 +55,8 @@ fn status() -> Status {
         groups: [group].into_iter().collect(),
         members: [vip].into_iter().collect(),
         watchdog: None,
+        holdup: None,
+        lease_margin: None,
         gate: true,
         illness: heapless::String::new(),
         reachable: true,

@@ -346,7 +346,11 @@ impl Mirror {
     /// Reports to PID 1 the state of this node's replica, and whether a question of the kernel
     /// waits for an answer, if that has changed.
     fn publish(&self, state: &mut State) {
-        let status = CopyStatus { state: state.copy, asks: !state.questions.is_empty() };
+        // The kernel's question and its answer may overtake the event of the lost connection.
+        let is_outdated =
+            state.copy == CopyState::Synced && !status::read(self.volume.id.0).connected;
+        let copy = if is_outdated { CopyState::Unsure } else { state.copy };
+        let status = CopyStatus { state: copy, asks: !state.questions.is_empty() };
         let news = Some((status, state.number));
         if state.told != news {
             state.told = news;

@@ -144,20 +144,20 @@ fn apply(tree: &Path, patch: &Path) -> Result {
 /// Builds the copy and runs the hunter. The last line of its output is the verdict.
 fn hunt(home: &Path, tree: &Path, canary: &Canary, hunter: Hunter, jobs: usize) -> Result<String> {
     let jobs = jobs.to_string();
-    let (package, example, profile, args) = match hunter {
+    let (package, example, args) = match hunter {
         Hunter::Simulator => {
             let (scenario, seeds) = canary.killer.clone().unwrap_or_default();
             let args = vec![scenario, "1".into(), seeds, jobs];
-            ("kodo-tests-sim", "sweep", "test", args)
+            ("kodo-tests-sim", "sweep", args)
         }
         Hunter::Checker => {
             let args = canary.model.clone().into_iter().chain([jobs]).collect();
-            ("kodo-tests-model", "hunt", "test", args)
+            ("kodo-tests-model", "hunt", args)
         }
     };
     let output = cargo()
         .args(["run", "--quiet", "--package", package, "--example", example])
-        .args(["--profile", profile, "--"])
+        .args(["--profile", "proof", "--"])
         .args(args)
         .env("CARGO_TARGET_DIR", home.join("build"))
         .current_dir(tree)

@@ -13,7 +13,7 @@ use std::time::Duration;
 /// Check the engine with an explicit-state model checker
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Use the large limits: takes hours
+    /// Use the large limits: takes up to an hour
     #[arg(long)]
     deep: bool,
     /// Model to search; can be repeated [default: all]
@@ -62,7 +62,11 @@ pub(crate) fn run(args: &Args) -> Result {
         println!(
             "{} {}",
             row(setting, &outcome),
-            verdict.as_ref().map_or_else(String::as_str, |()| "holds")
+            verdict.as_ref().map_or_else(String::as_str, |()| if setting.walks.is_some() {
+                "holds in random walks"
+            } else {
+                "holds"
+            })
         );
         if verdict.is_err() {
             failed.push(setting.name);

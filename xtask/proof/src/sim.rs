@@ -29,8 +29,8 @@ pub(crate) struct Args {
     /// Number of parallel runs [default: one for each processor]
     #[arg(long, value_name = "J")]
     jobs: Option<usize>,
-    /// Start no new run after so many minutes; without --seeds, run as many seeds as possible until
-    /// then
+    /// Start no new run after so many minutes; without --seeds, share that time among the
+    /// scenarios, and begin with a seed made from the commit
     #[arg(long, value_name = "M")]
     minutes: Option<u64>,
     /// Replay a saved plan, with its history
@@ -85,7 +85,7 @@ pub(crate) fn run(args: &Args) -> Result {
     };
     let fleet = Fleet {
         scenarios: &chosen,
-        first: args.seed.unwrap_or(1),
+        first: args.seed.or_else(|| args.minutes.and_then(|_| seed_of_commit())).unwrap_or(1),
         seeds: args.seeds.unwrap_or(unsaid),
         jobs,
         enough: ENOUGH,
@@ -93,6 +93,7 @@ pub(crate) fn run(args: &Args) -> Result {
     };
     let (tally, took) = sweep(&fleet);
     report(&tally, took);
+    println!("{} of them were random clusters, from seed {} on", tally.random, fleet.first);
     if args.digest {
         for (scenario, decisions) in &tally.decisions {
             println!("{decisions:016x}  {scenario}");
@@ -115,7 +116,8 @@ pub(crate) fn run(args: &Args) -> Result {
         println!("FAILED {} --seed {}: {}", plan.scenario, plan.seed, failure.violation);
     }
     match tally.failures.len() {
-        0 => Ok(()),
+        0 if tally.uncovered().is_empty() => Ok(()),
+        0 => Err(format!("never occurred: {}", tally.uncovered().join(", ")).into()),
         count => Err(format!("{count} of {} runs broke a promise", tally.runs).into()),
     }
 }
@@ -133,7 +135,9 @@ fn choose(names: &[String]) -> Result<Vec<&'static Scenario>> {
 }
 
 fn sweep(fleet: &Fleet<'_>) -> (Tally, Duration) {
-    let bar = bar(fleet.seeds * fleet.scenarios.len() as u64);
+    let bar = bar(fleet
+        .limit
+        .map_or(fleet.seeds * fleet.scenarios.len() as u64, |limit| limit.as_secs()));
     let simulated = AtomicU64::new(0);
     let start = Instant::now();
     let tally = fleet.run(&|passed| {
@@ -141,7 +145,7 @@ fn sweep(fleet: &Fleet<'_>) -> (Tally, Duration) {
         let total = simulated.fetch_add(passed, Ordering::Relaxed) + passed;
         let hours = total as f64 / 1000.0 / start.elapsed().as_secs_f64().max(0.001);
         bar.set_message(format!("{hours:.0} simulated hours an hour"));
-        bar.inc(1);
+        bar.set_position(fleet.limit.map_or(bar.position() + 1, |_| start.elapsed().as_secs()));
     });
     bar.finish_and_clear();
     (tally, start.elapsed())
@@ -152,7 +156,7 @@ fn bar(total: u64) -> ProgressBar {
         return ProgressBar::hidden();
     }
     let bar = ProgressBar::new(total);
-    let template = "  [{bar:30}] {pos} of {len} runs, {per_sec}, {msg}, {eta} left";
+    let template = "  [{bar:30}] {percent}%, {msg}, {eta} left";
     if let Ok(style) = ProgressStyle::with_template(template) {
         bar.set_style(style.progress_chars("=> "));
     }
@@ -233,6 +237,11 @@ fn in_thread<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T> {
         let thread = thread.spawn_scoped(scope, work)?;
         Ok(thread.join().map_err(|_| "the simulator itself panicked")?)
     })
+}
+
+/// A first seed that differs for each commit, far from those of other commits.
+fn seed_of_commit() -> Option<u64> {
+    Some(u64::from_str_radix(commit().get(..7)?, 16).ok()? * 1_000_000)
 }
 
 /// The present commit, with a mark if the source tree differs from it.

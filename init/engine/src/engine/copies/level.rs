@@ -1,0 +1,154 @@
+//! The proof, without a time limit, that the partner's replica is not ahead of the one here.
+//!
+//! A right to promote expires, and a holder has none after its release. So each node also reports
+//! that it is *level*: its replica has not run degraded since it was last in sync, and will not until
+//! the node's lease was renewed after it has withdrawn this report. Whoever renews that lease has
+//! seen the withdrawal. So the replica here is current if it was in sync, the partner's last report
+//! was "level", and nobody else can have renewed the partner's lease since a withdrawal:
+//!
+//! - the partner is a member, and so would need a vote for a view without this node; or
+//! - nodes are fenced: the partner would have powered this node off first; or
+//! - a majority has a view without the partner, and its last report to each of them was "level"; or
+//! - the witness votes for this node, and has not voted for the partner since this node last held
+//!   the group.
+//!
+//! Older releases never report "level", so nothing is concluded about them.
+
+use super::{Engine, HOPEFUL, LEVEL, RELAYS_LEVEL, RIGHT, USABLE};
+use crate::codec::Acceptance;
+use crate::membership::Authority;
+use crate::surface::{CopyState, CopyStatus};
+use crate::types::{GroupId, NodeId, Now};
+use crate::witness::{Answer, Word};
+
+/// The history of the replica here, in this incarnation.
+#[derive(Clone, Copy, Debug, Default, Hash)]
+pub(super) struct Level {
+    /// It was in sync, and has been intact since.
+    was_synced: bool,
+    /// It may have run degraded since.
+    pub(super) may_be_ahead: bool,
+    /// Since when it asks to run degraded.
+    asked_at: Option<Now>,
+    /// The partner's present incarnation may have heard, as a member, that this node is level.
+    pub(super) is_promised: bool,
+    /// The witness's incarnation and its stamp of the partner's newest vote, from when this node held
+    /// the group. `None` once either has changed.
+    witnessed: Option<(u64, u64)>,
+    /// The witness's vote for this node keeps the partner from a vote until then.
+    voted_until: Now,
+}
+
+impl Level {
+    pub(super) fn hear_copy(&mut self, now: Now, copy: CopyStatus) {
+        self.asked_at = copy.asks.then(|| self.asked_at.unwrap_or(now));
+        match copy.state {
+            CopyState::Synced if !copy.asks => (self.was_synced, self.may_be_ahead) = (true, false),
+            CopyState::Unusable => self.was_synced = false,
+            CopyState::Alone => self.may_be_ahead = true,
+            CopyState::Synced | CopyState::Unsure => {}
+        }
+    }
+
+    /// Takes an answer of the witness. A vote in it would last until `lease_end`.
+    pub(super) fn hear_witness(&mut self, answer: &Answer, holds: bool, lease_end: Now) {
+        let shown = answer.last_rival.map(|stamp| (answer.challenge.life, stamp));
+        self.witnessed = shown.filter(|_| holds || shown == self.witnessed);
+        if answer.word == Word::Granted {
+            self.voted_until = lease_end;
+        }
+    }
+
+    pub(super) fn is_level(&self) -> bool {
+        self.was_synced && !self.may_be_ahead && self.asked_at.is_none()
+    }
+}
+
+impl Engine {
+    /// Whether a node's last report on its replica has one of these bits, even if the node is dead.
+    fn has_reported(&self, node: NodeId, id: GroupId, bits: i16) -> bool {
+        let last = self.incarnation(node).map(|incarnation| &incarnation.reported);
+        let last = last.filter(|reported| reported.acceptance == Acceptance::Confirmed);
+        last.and_then(|reported| reported.groups[id.index()]?.fit)
+            .is_some_and(|said| said & bits != 0)
+    }
+
+    /// The two nodes with a replica, each with its bit of [`RELAYS_LEVEL`].
+    fn replicas(&self, id: GroupId) -> impl Iterator<Item = (NodeId, i16)> + '_ {
+        let nodes = self.config.node_ids();
+        nodes.filter(move |node| self.config.groups[id.index()].may_run(*node)).zip(RELAYS_LEVEL)
+    }
+
+    /// The bits by which this node passes the other nodes' last reports on.
+    pub(super) fn relayed(&self, id: GroupId) -> i16 {
+        self.replicas(id)
+            .filter(|(node, _)| self.has_reported(*node, id, LEVEL))
+            .map(|(_, bit)| bit)
+            .sum()
+    }
+
+    /// Whether only the arbiter's part of the proof may be missing.
+    pub(super) fn is_hopeful(&self, id: GroupId) -> bool {
+        let copies = &self.groups[id.index()].copies;
+        copies.level.was_synced
+            && !copies.doubted
+            && self.partner(id).is_some_and(|partner| {
+                self.has_reported(partner, id, LEVEL)
+                    && (!self.awaits_vote()
+                        || copies.level.witnessed.is_some()
+                        || self.is_heard(partner))
+            })
+    }
+
+    /// Whether the proof holds.
+    pub(super) fn is_unrivalled(&self, id: GroupId) -> bool {
+        let partner = self.replicas(id).find(|(node, _)| *node != self.config.me);
+        let Some((partner, bit)) = partner.filter(|_| self.is_hopeful(id)) else { return false };
+        let relays = |node: NodeId| {
+            self.same_file(node)
+                && self.has_reported(node, id, bit)
+                && self.reported(node).is_some_and(|reported| reported.view == self.view())
+        };
+        if self.fences() {
+            // The partner waits for the acknowledgement of members only.
+            let view = self.incarnation(partner).and_then(|peer| peer.reported.view);
+            view.is_some_and(|view| view.members.contains(self.config.me))
+        } else if self.is_heard(partner) {
+            true
+        } else if self.awaits_vote() {
+            self.schedule.now < self.groups[id.index()].copies.level.voted_until
+        } else {
+            self.counts_votes()
+                && self.electorate().authority(self.members()) == Authority::Own
+                && self.fellows().iter().all(relays)
+        }
+    }
+
+    /// Whether this node may break its promise to stay level, because its withdrawal was seen.
+    pub(super) fn is_withdrawal_seen(&self, id: GroupId) -> bool {
+        let level = &self.groups[id.index()].copies.level;
+        let Some(asked) = level.asked_at else { return false };
+        match self.fences() {
+            true => {
+                !level.is_promised
+                    || self.partner(id).and_then(|partner| self.incarnation(partner)?.renewed)
+                        > Some(asked)
+            }
+            false => self.lease.is_renewed_since(asked, self.config.timing.lease),
+        }
+    }
+
+    /// Whether a node's replica is current, or an arbiter could still prove that. True without data.
+    pub(in crate::engine) fn may_have_current_copy(&self, node: NodeId, id: GroupId) -> bool {
+        if self.data(id).is_none() {
+            return true;
+        }
+        let has = |node: NodeId, bits: i16| match node == self.config.me {
+            true => self.copy_word(id) & bits != 0,
+            false => self.has_reported(node, id, bits),
+        };
+        has(node, USABLE | RIGHT)
+            || (has(node, HOPEFUL)
+                && self.replicas(id).all(|(other, _)| other == node || has(other, LEVEL)))
+    }
+}

@@ -1,0 +1,72 @@
+//! A group whose lease has expired resumes, if no other node has taken it meanwhile.
+//!
+//! Its exclusive resources are released as always, and it resumes by a new tenure under the
+//! conditions of any start. Two things differ. Services that are not exclusive keep running for a
+//! moment: the group is *suspended*. And it resumes even if operators ordered to leave it alone,
+//! because they left it running.
+
+use super::Engine;
+use super::desired_state::Desired;
+use crate::claims::Claim;
+use crate::group::{self, Member};
+use crate::limits;
+use crate::schedule::Timer;
+use crate::surface::{MemberState, Phase};
+use crate::types::{GroupId, NodeId, Now};
+
+impl Engine {
+    /// Records that the lease has expired under a group that should run here.
+    pub(super) fn interrupt(&mut self, now: Now, id: GroupId) {
+        let config = &self.config;
+        let is_light = group::exclusive(config, &config.groups[id.index()])
+            .all(|resource| config.exclusivity(resource).stops_at_once());
+        let group = &mut self.groups[id.index()];
+        group.is_interrupted = true;
+        group.suspended_until = (is_light && self.gates.works && group.phase == Phase::Running)
+            .then(|| now + limits::SUSPENSION * config.timing.deadtime);
+    }
+
+    /// Ends a suspension that is over or of no use. The services are stopped then.
+    pub(super) fn watch_suspension(&mut self, now: Now, id: GroupId, desired: Desired) {
+        let Some(until) = self.groups[id.index()].suspended_until else { return };
+        let mut members = self.config.groups[id.index()].members.iter();
+        let goes_on = now < until
+            && self.role() == MemberState::Member
+            && self.is_last_holder(self.config.me, id)
+            && !matches!(desired, Desired::Rest(_))
+            && !members.any(|member| {
+                matches!(self.resources[member.index()], Member::Failed | Member::Stuck)
+            });
+        match goes_on {
+            true => self.schedule.set(Timer::Run, until),
+            false => self.groups[id.index()].suspended_until = None,
+        }
+    }
+
+    /// Whether a group is stopped, or suspended and released.
+    pub(super) fn is_at_rest(&self, id: GroupId) -> bool {
+        let group = &self.groups[id.index()];
+        group.phase == Phase::Idle || (group.suspended_until.is_some() && !group.claim.may_act())
+    }
+
+    /// Whether the next start of a group here would be a resumption.
+    pub(super) fn would_resume(&self, id: GroupId) -> bool {
+        self.groups[id.index()].is_interrupted && self.is_last_holder(self.config.me, id)
+    }
+
+    /// Whether a node's present incarnation has had the newest known tenure of a group.
+    pub(super) fn is_last_holder(&self, node: NodeId, id: GroupId) -> bool {
+        let (group, me) = (&self.groups[id.index()], self.config.me);
+        let tenure = self.claim_of(node, id).tenure;
+        tenure > 0
+            && Some((tenure, node)) >= group.newest_other(me).max(Some((group.claim.tenure, me)))
+    }
+
+    /// The claim of this node, or of another one that is heard.
+    pub(super) fn claim_of(&self, node: NodeId, id: GroupId) -> Claim {
+        match node == self.config.me {
+            true => self.groups[id.index()].claim,
+            false => self.reported(node).map(|reported| reported.claim(id)).unwrap_or_default(),
+        }
+    }
+}

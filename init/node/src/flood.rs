@@ -1,0 +1,50 @@
+//! Tells a flood from a dead network, while answers to pings are missing.
+//!
+//! A flood follows the VIP, so a failover would not help. The ports' counters are read only while
+//! pings go unanswered.
+
+use kodo_engine::Now;
+
+use crate::io::{Output, Port};
+use crate::limits;
+use crate::node::Node;
+
+#[derive(Debug, Default)]
+pub(crate) struct Meter {
+    /// When the counters are read next.
+    due: Now,
+    /// The ports that are still to be read, one bit each.
+    unread: u64,
+    /// Each port's last reading, and its time.
+    readings: heapless::LinearMap<Port, (u64, Now), { limits::PORTS }>,
+}
+
+const _: () = assert!(limits::PORTS <= u64::BITS as usize, "a bit for each port");
+
+impl Node {
+    pub(crate) fn watch_floods(&mut self) {
+        if !self.engine.misses_pings(self.now) {
+            self.meter.readings.clear();
+        } else if self.now >= self.meter.due {
+            self.meter.due = self.now + self.config.engine.timing.deadtime / 2;
+            let targets = self.config.netstack.targets.iter();
+            self.meter.unread = targets.fold(0, |ports, target| ports | 1 << target.port.0);
+        }
+    }
+
+    pub(crate) fn poll_meter(&mut self) -> Option<Output> {
+        let port = u8::try_from(self.meter.unread.checked_ilog2()?).ok()?;
+        self.meter.unread &= !(1 << port);
+        Some(Output::CountFrames(Port(port)))
+    }
+
+    pub(crate) fn handle_frames(&mut self, port: Port, frames: u64) {
+        let Ok(Some((before, at))) = self.meter.readings.insert(port, (frames, self.now)) else {
+            return;
+        };
+        let usual = limits::FLOOD * (self.now - at).as_millis() / 1000;
+        if u128::from(frames.saturating_sub(before)) > usual {
+            self.engine.handle_flood(self.now);
+        }
+    }
+}

@@ -1,0 +1,97 @@
+//! Explains a stall of the decision loop: what took the time?
+//!
+//! The kernel's accounting is read with the regular checks, and once more after a stall. What
+//! exceeds the usual growth belongs to the stall.
+
+use std::time::Duration;
+
+use kodo_node::fact::{EventKind, Fact};
+use kodo_sys::delays::{Accounts, Times};
+
+use super::{Level, Pid1};
+
+/// The kernel accounts steal time at its next tick.
+const TICK: Duration = Duration::from_millis(10);
+
+#[derive(Debug)]
+pub(super) struct Stalls {
+    accounts: Option<Accounts>,
+    /// The last three regular readings, the oldest first. The newest may be from after a stall.
+    readings: [Times; 3],
+    /// The length of a stall that was logged, and when to explain it.
+    unexplained: Option<(Duration, Duration)>,
+}
+
+impl Stalls {
+    pub(super) fn new() -> Stalls {
+        Stalls { accounts: Accounts::open().ok(), readings: Default::default(), unexplained: None }
+    }
+
+    fn read(&self) -> Option<Times> {
+        self.accounts.as_ref()?.read()
+    }
+
+    /// Takes a regular reading.
+    pub(super) fn sample(&mut self) {
+        if let Some(times) = self.read() {
+            self.readings = [self.readings[1], self.readings[2], times];
+        }
+    }
+
+    /// Takes the fact of a log line.
+    pub(super) fn notice(&mut self, fact: &Fact) {
+        if matches!(fact.kind, EventKind::Stalled | EventKind::LeaseExpired)
+            && let Some(late) = fact.duration.filter(|late| !late.is_zero())
+        {
+            self.unexplained =
+                self.unexplained.max(Some((late, kodo_sys::clock::boottime() + TICK)));
+        }
+    }
+}
+
+impl Pid1 {
+    pub(super) fn explain_stall(&mut self, now: Duration) {
+        if let Some((late, _)) = self.stalls.unexplained.take_if(|(_, due)| now >= *due)
+            && let Some(times) = self.stalls.read()
+        {
+            self.note(Level::Warn, &explanation(late, self.stalls.readings, times));
+        }
+    }
+}
+
+fn explanation(late: Duration, [earlier, before, _]: [Times; 3], after: Times) -> String {
+    let excess = |of: fn(Times) -> Duration| {
+        of(after).saturating_sub(of(before) + of(before).saturating_sub(of(earlier)))
+    };
+    let shares = [
+        (excess(|times| times.stolen), "steal time"),
+        (excess(|times| times.queued), "run queue"),
+        (excess(|times| times.running), "own work"),
+        (excess(|times| times.interrupts), "interrupts"),
+    ];
+    let cause = shares
+        .iter()
+        .max()
+        .filter(|(time, _)| *time >= late / 2)
+        .map_or("a paused machine, or a wait in the kernel", |(_, name)| name);
+    let shares = shares.map(|(time, name)| format!("{name} {} ms", time.as_millis()));
+    format!(
+        "likely cause of the {} ms stall: {cause} (more than usual: {})",
+        late.as_millis(),
+        shares.join(", ")
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn largest_share_is_blamed_only_if_it_explains_the_stall() {
+        let ms = Duration::from_millis;
+        let before = Times { running: ms(9000), ..Times::default() };
+        let after = Times { running: ms(9004), stolen: ms(230), ..before };
+        assert!(explanation(ms(240), [before; 3], after).contains("stall: steal time ("));
+        assert!(explanation(ms(900), [before; 3], after).contains("a paused machine"));
+    }
+}

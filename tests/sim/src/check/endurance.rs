@@ -1,0 +1,65 @@
+//! Promise 14: while faults last, the cluster settles, and serves what [`super::demand`] asks for.
+//!
+//! Owns the time that it may take. A cluster has settled when no VIP is taken and no machine goes
+//! down any more.
+
+use core::time::Duration;
+
+use kodo_engine::config::Timing;
+use kodo_engine::limits;
+
+use crate::check::liveness::Liveness;
+use crate::clock::At;
+use crate::facts::Facts;
+use crate::plan::{Machine as Name, Plan, Policy};
+use crate::story::Vip;
+
+#[derive(Debug)]
+pub(crate) struct Endurance {
+    /// The cluster must have settled by then, and stay so for this long.
+    due: At,
+    span: Duration,
+    /// When a group was last found unserved.
+    unserved_at: At,
+}
+
+impl Endurance {
+    /// It has the time of a healed cluster. In addition, a node that boots waits for the missing
+    /// ones, and may have to fence them.
+    pub(crate) fn new(plan: &Plan, timing: &Timing) -> Endurance {
+        let mut due =
+            plan.healed + Liveness::new(plan, timing).bound() + timing.linkwait + timing.initdead;
+        if plan.cluster.policy == Policy::Fence {
+            due += limits::FENCE_AGAIN * 2;
+        }
+        Endurance { due, span: plan.endures.unwrap_or_default(), unserved_at: plan.healed }
+    }
+
+    /// Checks the cluster once. True if it has served calmly for long enough.
+    pub(crate) fn look(
+        &mut self,
+        now: At,
+        unserved: Option<(usize, usize)>,
+        facts: &Facts,
+    ) -> Result<bool, String> {
+        if let Some((group, able)) = unserved {
+            self.unserved_at = now;
+            if now > self.due {
+                return Err(format!(
+                    "nobody serves the {}, although {} could",
+                    Vip(group),
+                    Name(able)
+                ));
+            }
+        }
+        let taken = facts.tenures.last().map(|tenure| tenure.from).unwrap_or_default();
+        let ended = facts.ends.last().map(|end| end.at).unwrap_or_default();
+        if ended > self.due {
+            Err("machines keep going down".to_owned())
+        } else if taken > self.due {
+            Err("groups keep moving or restarting".to_owned())
+        } else {
+            Ok(now >= self.unserved_at.max(taken).max(ended) + self.span)
+        }
+    }
+}

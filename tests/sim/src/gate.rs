@@ -1,0 +1,98 @@
+//! The kernel's gate of one VIP, as `init/sys/src/gate/program.rs` describes it.
+//!
+//! All times are on the machine's own clock. Each request of the client is a new connection.
+
+use core::time::Duration;
+
+use kodo_node::io::{Passage, VipIndex};
+
+use crate::packet::Mac;
+use crate::story::Vip;
+use crate::world::World;
+
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Gate {
+    passage: Passage,
+    /// When PID 1 set it.
+    set_at: Duration,
+}
+
+/// The fate of a new connection.
+pub(crate) enum Verdict {
+    Accept,
+    Forward(Mac),
+    Drop,
+}
+
+impl Gate {
+    pub(crate) fn new(passage: Passage, set_at: Duration) -> Gate {
+        Gate { passage, set_at }
+    }
+
+    pub(crate) fn is_open(&self, local: Duration) -> bool {
+        local < self.passage.until
+    }
+
+    /// Whether existing connections pass, even if it is closed.
+    pub(crate) fn is_shared(&self, local: Duration) -> bool {
+        self.passage.neighbour.is_some() && local < self.passage.shared
+    }
+
+    /// Whether it has closed by itself, because the lease was not renewed.
+    pub(crate) fn has_lapsed(&self, local: Duration) -> bool {
+        self.is_open(self.set_at) && !self.is_open(local)
+    }
+
+    pub(crate) fn judge(&self, local: Duration, source: Mac) -> Verdict {
+        match self.passage.neighbour {
+            _ if self.is_open(local) => Verdict::Accept,
+            Some(neighbour) => match (self.is_shared(local), source == neighbour) {
+                (true, true) => Verdict::Accept,
+                (true, false) | (false, true) => Verdict::Forward(neighbour),
+                (false, false) => Verdict::Drop,
+            },
+            None => Verdict::Drop,
+        }
+    }
+}
+
+impl World {
+    /// Sets a gate. In a planned move, this ends or begins the tenure of a VIP that stays bound.
+    pub(crate) fn set_gate(&mut self, id: usize, vip: VipIndex, passage: Passage) {
+        let (now, group) = (self.now(), usize::from(vip.0));
+        let machine = &mut self.machines[id];
+        let local = machine.clock.local(now);
+        let gate = Gate::new(passage, local);
+        let old = core::mem::replace(&mut machine.kernel.gates[group], gate);
+        if machine.kernel.bound.get(group) != Some(&true) {
+            return self.check_inside(vip);
+        }
+        if old.has_lapsed(local) {
+            self.checks.lease_lapsed(now, id, old.is_shared(local));
+            let is_last = self.facts.starters.get(&group) == Some(&id);
+            self.facts.interrupted.extend((is_last && !gate.is_open(local)).then_some((group, id)));
+        }
+        if gate.is_open(local) {
+            self.set_tenure(id, group, true);
+        } else if passage.until.is_zero() && gate.is_shared(local) {
+            self.set_tenure(id, group, false);
+        }
+    }
+
+    /// Records whether a machine holds a group's VIP.
+    pub(crate) fn set_tenure(&mut self, id: usize, group: usize, holds: bool) {
+        let now = self.now();
+        if core::mem::replace(&mut self.machines[id].kernel.held[group], holds) == holds {
+            return;
+        }
+        let word = if holds { "taken" } else { "given up" };
+        self.story.machine(now, id, format_args!("{} {word}", Vip(group)));
+        if holds {
+            self.checks.bound(now, id, group, &self.machines);
+            self.facts.bound(now, id, group);
+        } else {
+            self.checks.removed(id, group);
+            self.facts.removed(now, id, group);
+        }
+    }
+}

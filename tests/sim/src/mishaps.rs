@@ -1,0 +1,68 @@
+//! Events inside a machine that PID 1 reports to its node, and the recovery from them.
+
+use core::time::Duration;
+
+use kodo_engine::surface::{Health, Level};
+use kodo_node::fact::{EventKind, Fact};
+use kodo_node::io::{Input, Port, Speaker, VolumeFacts, VolumeId};
+
+use crate::cluster::LAN_PORT;
+use crate::plan::Mishap;
+use crate::queue::Happening;
+use crate::world::World;
+
+/// The longest time until the recovery.
+const RECOVERY: Duration = Duration::from_secs(2);
+
+impl World {
+    pub(crate) fn mishap_begins(&mut self, id: usize, mishap: Mishap) {
+        let now = self.now();
+        let machine = &mut self.machines[id];
+        let wait = machine.rng.time(Duration::from_millis(50), RECOVERY);
+        match mishap {
+            Mishap::HelperDies => self.step(id, Input::HelperLost("net")),
+            Mishap::SpeakerDies => {
+                machine.kernel.speaker.die();
+                let fact = Fact::of(EventKind::ProcessDown, "bgp");
+                self.step(id, Input::Event(Level::Warn, &fact, "the bgp helper died"));
+                self.step(id, Input::Speaker(Speaker::Ended));
+            }
+            Mishap::DiskVanishes => {
+                machine.disk.loses_power(&mut machine.rng);
+                self.step(id, Input::StateGone);
+            }
+            Mishap::PortVanishes => {
+                machine.ports[usize::from(LAN_PORT)] = Default::default();
+                self.step(id, Input::Note(Level::Warn, "the LAN port is gone"));
+                self.step(id, Input::Carrier(Port(LAN_PORT), false));
+                self.step(id, Input::PortGone(Port(LAN_PORT)));
+            }
+            Mishap::Heat => self.step(id, Input::Health(Health::Red, "too hot")),
+            Mishap::Export => {
+                self.step(id, Input::Volume(VolumeId(0), VolumeFacts::default()));
+                self.step(id, Input::Hold(VolumeId(0), true));
+            }
+            Mishap::PowerButton => self.step(id, Input::PowerButton),
+            Mishap::Update => {
+                let local = machine.clock.local(now);
+                let answer = machine.node.as_mut().map(|node| node.reboot_guarded(local, "sim"));
+                self.story.machine(now, id, format_args!("update: {answer:?}"));
+                self.settle(id);
+            }
+        }
+        self.later(id, wait, Happening::MishapEnds(mishap));
+    }
+
+    pub(crate) fn mishap_ends(&mut self, id: usize, mishap: Mishap) {
+        match mishap {
+            Mishap::SpeakerDies => {
+                self.machines[id].kernel.speaker.is_dead = false;
+                self.step(id, Input::Speaker(Speaker::Started));
+            }
+            Mishap::DiskVanishes => self.start_disk(id),
+            Mishap::PortVanishes => self.report_happening(id, Happening::PortReady(LAN_PORT)),
+            Mishap::Export => self.step(id, Input::Hold(VolumeId(0), false)),
+            Mishap::HelperDies | Mishap::Heat | Mishap::PowerButton | Mishap::Update => {}
+        }
+    }
+}

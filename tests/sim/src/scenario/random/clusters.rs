@@ -1,0 +1,123 @@
+//! Draws a cluster: size, policy, timing, features and machines, in any combination that the parser
+//! accepts.
+
+use super::faults::rough;
+use crate::plan::{GroupPlan, Policy, RouterPlan, Rule};
+use crate::rng::Rng;
+use crate::scenario::draft::{Draft, ms, secs};
+use crate::scenario::{data, policy};
+
+pub(super) fn draw(draft: &mut Draft) {
+    size(draft);
+    times(draft);
+    groups(draft);
+    features(draft);
+    machines(draft);
+}
+
+/// The work grows with the square of the size, so the largest clusters have a scenario of their own.
+fn size(draft: &mut Draft) {
+    use Policy::{Accept, Fence, Ping, Quorum, QuorumFirst, Witness};
+    let (nodes, policies): (usize, &[Policy]) = match draft.rng.below(100) {
+        0..68 => (2, &[Accept, Ping, Ping, Ping, Witness, Witness, Witness, Fence, Fence]),
+        68..94 => (3, &[Quorum, Quorum, Quorum, Quorum, Quorum, Accept]),
+        94..98 => (4, &[Quorum, QuorumFirst, Witness]),
+        _ => (5, &[Quorum]),
+    };
+    let policy = draft.rng.pick(policies);
+    draft.cluster(nodes, policy);
+    let (file, rng) = (&mut draft.plan.cluster, &mut draft.rng);
+    file.voters = usize::from(nodes > 2 && policy != Accept && rng.chance(600));
+    file.private = rng.chance(500);
+    file.baud = rng.chance(150).then_some(115_200);
+}
+
+fn times(draft: &mut Draft) {
+    let (file, rng) = (&mut draft.plan.cluster, &mut draft.rng);
+    let (profile, deadtime) = match rng.below(20) {
+        0 => ("fast", ms(200)),
+        1..4 => ("lab", secs(2)),
+        4..9 => ("prompt", ms(215)),
+        9..13 => ("default", ms(500)),
+        _ => {
+            let keepalive = rng.range(80, 300);
+            let deadtime = ms(rng.range(keepalive * 4, keepalive * 7));
+            file.times = Some((ms(keepalive), deadtime));
+            ("default", deadtime)
+        }
+    };
+    profile.clone_into(&mut file.profile);
+    file.boot_wait = rng.chance(900).then_some(secs(2).max(deadtime * 2));
+    file.failure_timeout = rng.time(ms(2100), secs(10));
+    file.watchdog = secs(rng.range(2, 4));
+    file.hold_off = deadtime + ms(500);
+    file.witness_ppm = drift(rng);
+}
+
+fn groups(draft: &mut Draft) {
+    let (file, rng) = (&mut draft.plan.cluster, &mut draft.rng);
+    let (runners, count) = (file.runners(), rng.pick(&[1, 1, 1, 2, 2, 3]));
+    let first = rng.index(runners);
+    // Each group prefers another node, then the others in turn.
+    let group = |number| GroupPlan {
+        prefer: (0..runners).map(|n| (first + number + n) % runners).collect(),
+        guarded: file.policy.excludes() && rng.chance(80),
+        promotable: rng.chance(150),
+        ..GroupPlan::default()
+    };
+    file.groups = (0..count).map(group).collect();
+    if file.groups.iter().any(|group| group.guarded) {
+        file.hold_off += file.watchdog;
+    }
+    if count > 1 && rng.chance(300) {
+        file.rules = policy::any(rng, runners);
+        file.rules.extend((count > 2).then_some(Rule::After { first: 1, then: 2, must: true }));
+    }
+}
+
+fn features(draft: &mut Draft) {
+    let (file, rng) = (&mut draft.plan.cluster, &mut draft.rng);
+    let runners = u8::try_from(file.runners()).unwrap_or(0);
+    file.disks = rng.chance(300);
+    file.udp = rng.chance(150);
+    file.balancer = rng.chance(150);
+    file.servers = (file.balancer && rng.chance(500)).then_some(2);
+    file.agents = if rng.chance(250) { runners } else { 0 };
+    file.quarantine = rng.chance(50).then_some((2, secs(60)));
+    if file.policy.excludes() && runners == 2 && rng.chance(450) {
+        (file.groups[0].promotable, file.servers) = (false, None);
+        data::with_volume(draft);
+    } else if file.policy.excludes() && !file.balancer && rng.chance(100) {
+        file.router =
+            Some(RouterPlan { delay: rng.time(ms(20), ms(800)), compares_med: rng.chance(600) });
+        file.agents = runners;
+    }
+}
+
+fn machines(draft: &mut Draft) {
+    let rng = &mut draft.rng;
+    for machine in &mut draft.plan.machines {
+        let latest = if rng.chance(40) { secs(8) } else { ms(200) };
+        machine.power_on = Some(rng.time(ms(0), latest));
+        if rng.chance(300) {
+            machine.ppm = drift(rng);
+        }
+        if rng.chance(200) {
+            machine.boot = rng.time(ms(60), ms(500));
+        }
+        if rng.chance(40) {
+            machine.negotiation = rng.time(ms(500), secs(6));
+        }
+    }
+    if rng.chance(150) {
+        let quality = rough(rng, 20);
+        for wire in draft.every_wire() {
+            draft.plan.wires.push((wire, quality));
+        }
+    }
+}
+
+/// A clock's error in millionths, within what the protocol allows.
+fn drift(rng: &mut Rng) -> i64 {
+    i64::try_from(rng.range(0, 18_000)).unwrap_or(0) - 9_000
+}

@@ -1,0 +1,95 @@
+//! The random run: each seed draws its own cluster, and a few kinds of fault for it.
+//!
+//! With all kinds in every run, the harsh ones would hide the subtle ones (swarm testing). Faults
+//! come in bursts, so that they meet the moves and failovers that earlier ones have caused.
+
+mod clusters;
+mod faults;
+
+use core::time::Duration;
+
+use kodo_engine::config::Timing;
+use kodo_engine::limits;
+
+use super::Scenario;
+use super::draft::{Draft, ms, secs, timing};
+use crate::plan::{FOR_GOOD, Fault, Policy, Wish};
+use crate::rng::Rng;
+
+pub(super) const RANDOM: Scenario = Scenario {
+    name: "random",
+    make: |draft| {
+        clusters::draw(draft);
+        let timing = timing(&draft.plan);
+        let kinds = faults::kinds(&draft.plan.cluster);
+        let kinds: Vec<_> = (0..draft.rng.range(2, 4)).map(|_| draft.rng.pick(&kinds)).collect();
+        // A lease may expire at any time on wires that lose heartbeats.
+        let lasting =
+            if draft.plan.wires.is_empty() { draft.rng.pick(&[0, 300, 300, 700]) } else { 0 };
+        let booted = secs(3) + timing.deadtime * 3;
+        let mut at = if draft.rng.chance(100) { ms(300) } else { booted };
+        for _ in 0..draft.rng.range(1, 7) {
+            at += span(&mut draft.rng, &timing);
+            let fault = draft.rng.pick(&kinds)(draft);
+            match fault {
+                Fault::Operator(by, Wish::Adopt(file)) => {
+                    at = super::reload::reload(draft, at, file, by);
+                }
+                _ if fault.is_instant() => draft.fault(at, ms(0), fault),
+                _ if faults::may_last(&fault) && draft.rng.chance(lasting) => {
+                    draft.fault(at, FOR_GOOD - at, fault);
+                }
+                _ => {
+                    let latent = if faults::is_latent(&fault) { secs(4) } else { ms(0) };
+                    let lasts = span(&mut draft.rng, &timing) + draft.rng.time(ms(0), latent);
+                    draft.fault(at, lasts, fault);
+                }
+            }
+        }
+        if lasting > 0 && draft.rng.chance(500) {
+            at += span(&mut draft.rng, &timing);
+            let fault = faults::last_blow(draft);
+            draft.fault(at, FOR_GOOD - at, fault);
+        }
+        draft.plan.healed = booted;
+        draft.plan.endures = (lasting > 0).then(|| longest_cycle(draft, &timing));
+        draft.plan.calm = timing.deadtime * 2;
+        draft.plan.patience = Some(ms(500));
+    },
+    judge: |plan, facts, _| super::policy::rules_held(plan, facts),
+};
+
+/// A fault of any kind that suits the cluster.
+pub(super) fn any_fault(draft: &mut Draft) -> Fault {
+    draft.rng.pick(&faults::kinds(&draft.plan.cluster))(draft)
+}
+
+/// The length of a fault, or the time between two. Many are near the lease, some beyond all bounds.
+fn span(rng: &mut Rng, timing: &Timing) -> Duration {
+    match rng.below(32) {
+        0..8 => rng.time(ms(1), ms(150)),
+        8..16 => rng.time(timing.lease / 3, timing.deadtime * 5 / 4),
+        16..26 => rng.time(timing.deadtime, timing.deadtime * 4),
+        26..31 => rng.time(secs(1), secs(4)),
+        _ => rng.time(secs(4), secs(15)),
+    }
+}
+
+/// The longest time in which a cluster that never settles could look calm.
+fn longest_cycle(draft: &Draft, timing: &Timing) -> Duration {
+    let mut lasting = draft
+        .plan
+        .episodes
+        .iter()
+        .filter(|episode| episode.until == FOR_GOOD)
+        .map(|episode| episode.fault);
+    if draft.plan.cluster.policy == Policy::Fence
+        && lasting.clone().any(|fault| matches!(fault, Fault::Apart { .. }))
+    {
+        secs(8) + timing.linkwait + timing.initdead + limits::FENCE_WAIT * 3
+    } else if lasting.any(|fault| matches!(fault, Fault::Flood(..))) {
+        timing.deadtime * (limits::DAMPING + limits::PING_SILENCE)
+    } else {
+        timing.deadtime * 6
+    }
+}
