@@ -89,7 +89,7 @@ pub(crate) struct Group {
     pub(crate) damping: Option<(Now, Now)>,
     /// Its last tenure here ended only because the lease expired.
     pub(crate) is_interrupted: bool,
-    /// Until then its services keep running, in case the lease returns.
+    /// Until then its shared resources keep running, in case the lease returns.
     pub(crate) suspended_until: Option<Now>,
     /// The peer's tenure against which it was kept, so that this is logged once.
     pub(crate) kept: Option<(u64, NodeId)>,

@@ -68,7 +68,7 @@ pub const DAMPING: u32 = 10;
 pub const STEADY: Now = Now::from_secs(5);
 /// The longest damping. A group that has stayed for twice its damping begins with the first one again.
 pub const DAMPING_LONGEST: Now = Now::from_secs(60);
-/// Deadtimes for which services keep running behind closed gates, in case the lease returns.
+/// Deadtimes for which shared resources keep running behind closed gates, in case the lease returns.
 pub const SUSPENSION: u32 = 3;
 /// The smallest lease margin is remembered for at least this long, so that a scraper sees it.
 pub const MARGIN_WINDOW: Now = Now::from_secs(300);

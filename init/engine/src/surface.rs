@@ -90,6 +90,8 @@ pub enum Report {
     Failed,
     /// It was killed to end its role in time, which is no failure. Its supervisor restarts it in place.
     Deposed,
+    /// An operator restarts it in place. It cannot be promoted until it has recovered.
+    Restarting,
     /// It failed and was restarted in place; it runs again.
     Recovered,
     /// A machine outside the cluster uses its address. It is not active here until that ends.

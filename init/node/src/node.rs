@@ -66,6 +66,8 @@ pub struct Node {
     pub(crate) meter: Meter,
     /// The VIPs that were removed here, and may have left connections behind. One bit each.
     pub(crate) abandoned: u128,
+    /// The instances with a role that an operator is restarting. One bit each.
+    pub(crate) restarting: u128,
     /// Token of the latest probe of each service, until it is answered.
     pub(crate) probes: [Option<Token>; limits::SERVICES],
     /// The answer to an operator's request, until it is given out.
@@ -107,6 +109,7 @@ impl Node {
             routing: Routing::new(),
             meter: Meter::default(),
             abandoned: 0,
+            restarting: 0,
             probes: [None; limits::SERVICES],
             answer: None,
             drill: None,
@@ -227,7 +230,7 @@ impl Node {
             }
             if let Some(event) = self.netstack.poll_event() {
                 self.heard(event);
-            } else if self.rebind() || self.report_peering() {
+            } else if self.rebind() || self.report_peering() || self.report_restarted() {
                 continue;
             } else if let Some(event) = self.supervisor.poll_event() {
                 self.child(event);

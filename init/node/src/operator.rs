@@ -5,12 +5,12 @@
 use core::fmt::{self, Write as _};
 
 use heapless::String;
-use kodo_engine::surface::{Ack, Command, Level, Refusal};
+use kodo_engine::surface::{Ack, Command, Level, Refusal, Report};
 use kodo_engine::{Config, GroupId, MoveBlocker, NodeId, NodeSet};
-use kodo_resource::service::{NoRestart, ServiceIndex};
+use kodo_resource::service::{NoRestart, ServiceIndex, State};
 
 use crate::config::Target;
-use crate::io::{Output, Refused, Reply, Request, Token};
+use crate::io::{Output, Refused, Reply, Request, ServiceId, Token};
 use crate::limits;
 use crate::node::Node;
 
@@ -119,7 +119,27 @@ impl Node {
         self.supervisor.restart(self.now, service).map_err(|why| match why {
             NoRestart::NotRunning => Refused::NothingToRestart,
             NoRestart::Promoted => Refused::Promoted,
-        })
+        })?;
+        // Otherwise its group could come here meanwhile, and would be banned for a failed promotion.
+        if self.resource_of(Target::Role(ServiceId(service.0))).is_some() {
+            self.restarting |= 1 << service.0;
+            self.report(self.service_resource(ServiceId(service.0)), Report::Restarting);
+        }
+        Ok(())
+    }
+
+    /// Reports one instance that runs again after an operator's restart. False if there is none.
+    pub(crate) fn report_restarted(&mut self) -> bool {
+        let mut services = (0..u128::BITS - self.restarting.leading_zeros())
+            .filter_map(|service| u8::try_from(service).ok());
+        let is_back = |service: &u8| {
+            self.restarting & 1 << service != 0
+                && self.supervisor.state(ServiceIndex(*service)) == State::Running
+        };
+        let Some(service) = services.find(is_back) else { return false };
+        self.restarting &= !(1 << service);
+        self.report(self.service_resource(ServiceId(service)), Report::Recovered);
+        true
     }
 
     /// Asks a group's services for a service reload. Returns how many can do it.

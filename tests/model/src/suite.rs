@@ -73,15 +73,21 @@ pub fn deep() -> Vec<Setting> {
         model("three-quorum-cuts", Policy::Quorum),
     ];
     let both = |cluster: Setting| {
-        let with = |faults: u8, walks| {
+        let with = |faults: u8, walks: Option<u64>| {
             // A pause of a replica's node that is shorter than a round trip goes unnoticed.
-            let pauses = if cluster.mirrored { 0 } else { faults };
+            // A paused node refuses a peer that has rebooted, while the third node is kept out.
+            let pauses = if cluster.mirrored || (cluster.resize.is_some() && faults > 1) {
+                0
+            } else {
+                faults
+            };
             let arbiter = if cluster.resize.is_some() { 0 } else { faults };
             let budget = Budget {
                 moves: cluster.budget.moves,
                 ..budget(faults, [faults, faults, pauses, faults, arbiter])
             };
-            let has_all_clocks = cluster.resize.is_none() && cluster.start == Start::Settled;
+            let has_all_clocks = cluster.resize.is_none()
+                && (walks.is_some() || (cluster.budget.moves == 0 && cluster.is_settled()));
             let casts = if has_all_clocks {
                 vec![Cast::EQUAL, Cast::SLOW_HOLDER, Cast::FAST_HOLDER]
             } else {
@@ -89,7 +95,8 @@ pub fn deep() -> Vec<Setting> {
             };
             Setting { budget, casts, walks, ..cluster.clone() }
         };
-        [with(1, None), with(4, Some(WALKS))]
+        // The orders in which machines boot are too many for a complete search with a fault.
+        [with(cluster.is_settled().into(), None), with(4, Some(WALKS))]
     };
     clusters.into_iter().flat_map(both).collect()
 }

@@ -16,7 +16,7 @@ use crate::inject::Injector;
 use crate::lan::Switch;
 use crate::machine::{Ills, Machine};
 use crate::mirror::Mirror;
-use crate::plan::{Fault, Plan};
+use crate::plan::{Fault, Plan, Wire};
 use crate::queue::{Event, Happening, Queue};
 use crate::router::Router;
 use crate::story::Story;
@@ -206,6 +206,8 @@ impl World {
             })
             .collect();
         self.wires.apply(faults.iter());
+        let all_reach = (0..plan.cluster.nodes).all(|id| self.reaches(id, Wire::Host));
+        self.checks.cabled(self.now(), all_reach);
         for id in 0..self.machines.len() {
             let (old, new) = (self.machines[id].ills, Ills::of(id, faults.iter()));
             if old != new {

@@ -206,7 +206,8 @@ impl Engine {
             group.copies.right.hear_witness(now, &answer, lease_end);
             // A lease that has expired and returned may have been the partner's in between.
             let holds = leased && group.claim.may_act() && !group.yielding;
-            group.copies.level.hear_witness(&answer, holds, lease_end);
+            let is_current = holds || group.copies.right.is_valid(now);
+            group.copies.level.hear_witness(&answer, is_current, lease_end);
         }
     }
 

@@ -65,6 +65,7 @@ impl Engine {
             }
             // The resource is down without a request, and its supervisor does not restart it.
             (_, Report::StartFailed | Report::Stopped) => self.start_failed(now, resource, false),
+            (_, Report::Restarting) => self.resources[n] = Member::Failed,
             (_, Report::Deposed) => {
                 self.resources[n] = Member::Failed;
                 if let Some(group) = self.group_of(resource) {

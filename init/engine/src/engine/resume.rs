@@ -1,7 +1,7 @@
 //! A group whose lease has expired resumes, if no other node has taken it meanwhile.
 //!
 //! Its exclusive resources are released as always, and it resumes by a new tenure under the
-//! conditions of any start. Two things differ. Services that are not exclusive keep running for a
+//! conditions of any start. Two things differ. Resources that are not exclusive keep running for a
 //! moment: the group is *suspended*. And it resumes even if operators ordered to leave it alone,
 //! because they left it running.
 
@@ -26,7 +26,7 @@ impl Engine {
             .then(|| now + limits::SUSPENSION * config.timing.deadtime);
     }
 
-    /// Ends a suspension that is over or of no use. The services are stopped then.
+    /// Ends a suspension that is over or of no use. The other resources are stopped then.
     pub(super) fn watch_suspension(&mut self, now: Now, id: GroupId, desired: Desired) {
         let Some(until) = self.groups[id.index()].suspended_until else { return };
         let mut members = self.config.groups[id.index()].members.iter();

@@ -182,7 +182,8 @@ impl Engine {
     /// its own view then decides nothing any more.
     fn decides_apart(&self, node: NodeId, id: GroupId) -> bool {
         let members = self.members();
-        let voted = self.counts_votes() && self.electorate().authority(members) == Authority::Own;
+        let voted = self.counts_votes()
+            && (self.witness.is_some() || self.electorate().authority(members) == Authority::Own);
         self.reported(node).is_some_and(|reported| {
             let apart = reported.view.is_some() && reported.standing == Standing::Member;
             reported.claim(id).may_act() || (apart && !voted)

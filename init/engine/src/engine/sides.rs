@@ -6,6 +6,7 @@
 
 use super::Engine;
 use crate::codec::Standing;
+use crate::config::Affinity;
 use crate::membership::{self, Authority};
 use crate::surface::Holdup;
 use crate::types::{GroupId, NodeId, NodeSet, Now};
@@ -44,7 +45,27 @@ impl Engine {
         let groups = self
             .exclusive_groups()
             .filter(|id| side.iter().any(|node| self.could_serve(node, *id)));
-        groups.fold(0, |all, id| all | 1 << id.index())
+        let mut all = groups.fold(0, |all, id| all | 1 << id.index());
+        // Those that need a group which these nodes lack do not count either, once they have stopped.
+        let has = |all: u64, id: GroupId| all & 1 << id.index() != 0;
+        while let Some((id, _)) = self.dependencies().find(|(id, needed)| {
+            has(all, *id)
+                && !has(all, *needed)
+                && !self.is_clone(*needed)
+                && !side.iter().any(|node| self.claim_of(node, *id).may_act())
+        }) {
+            all &= !(1 << id.index());
+        }
+        all
+    }
+
+    /// Each group with one without which it must not run.
+    fn dependencies(&self) -> impl Iterator<Item = (GroupId, GroupId)> + '_ {
+        let orders = self.config.orders.iter().filter(|order| order.must);
+        let pairs = self.config.colocations.iter().filter(|pair| pair.affinity == Affinity::Must);
+        orders
+            .map(|order| (order.then, order.first))
+            .chain(pairs.map(|pair| (pair.group, pair.with)))
     }
 
     /// Whether this node leaves the right to serve to the nodes that it does not hear.
@@ -56,7 +77,7 @@ impl Engine {
     /// Whether this node backs another one against `node`: the two do not reach each other, and the
     /// other one's side could serve all groups of this one's side, and more.
     pub(super) fn passes_over(&self, node: NodeId) -> bool {
-        let Some(reported) = self.reported(node).filter(|_| self.counts_votes()) else {
+        let Some(reported) = self.reported(node) else {
             return false;
         };
         let is_apart = |rival: &NodeId| {

@@ -22,7 +22,7 @@ impl Engine {
         (orderly && self.is_heard(next) && !self.holds_up_other_group(id)).then_some(next)
     }
 
-    /// Whether a group that this one needs is to move too, and waits for this one's stop. Services that
+    /// Whether a group that this one needs is to move too, and waits for this one's stop. Resources that
     /// stayed for their last clients would delay both.
     fn holds_up_other_group(&self, id: GroupId) -> bool {
         let mut needed = self

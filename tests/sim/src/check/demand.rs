@@ -4,6 +4,7 @@
 //! reach each other and may decide together. Only operators' settings are read from the nodes.
 //! The exceptions are those of "While a fault lasts" in `docs/splits.md`.
 
+use kodo_engine::surface::MemberState;
 use kodo_engine::{Engine, GroupId, NodeId};
 
 use crate::plan::{self, Fault, Part, Policy, Rule, Wire};
@@ -104,7 +105,9 @@ impl World {
     fn is_side(&self, side: Part) -> bool {
         let cluster = &self.plan.cluster;
         let is_linked = |id: usize| {
-            self.machines[id].answers() && side.without(id).iter().all(|to| self.is_heard(id, to))
+            self.machines[id].answers()
+                && !self.is_refused_after_pause(id)
+                && side.without(id).iter().all(|to| self.is_heard(id, to))
         };
         let votes = 2 * side.iter().map(|id| cluster.votes(id)).sum::<u32>();
         let breaks_tie = || match cluster.policy {
@@ -121,6 +124,15 @@ impl World {
             && (cluster.policy == Policy::Accept
                 || votes > cluster.all_votes()
                 || (votes == cluster.all_votes() && breaks_tie()))
+    }
+
+    /// A machine that was paused takes a node that has rebooted meanwhile for a duplicate.
+    fn is_refused_after_pause(&self, id: usize) -> bool {
+        self.machines[id]
+            .node
+            .as_ref()
+            .is_some_and(|node| node.engine().role() == MemberState::Refused)
+            && self.plan.episodes.iter().any(|episode| matches!(episode.fault, Fault::Pause(_)))
     }
 
     /// A node does not power a peer off that it has not met since its boot.

@@ -20,7 +20,7 @@ use crate::check::hearing::Hearing;
 use crate::clock::At;
 use crate::machine::{Ills, Machine};
 use crate::origin::Origin;
-use crate::plan::{Machine as Name, Part, Plan, Policy};
+use crate::plan::{FOR_GOOD, Machine as Name, Part, Plan, Policy};
 use crate::story::Vip;
 
 /// Tolerance for a wake-up, the reading of a clock, and a packet on its way.
@@ -46,6 +46,8 @@ pub(crate) struct Exclusive {
     named: Vec<Vec<Vec<Option<At>>>>,
     /// Until when a machine that was paused may still answer.
     grace: Vec<At>,
+    /// Until when the cables let all machines reach the ping group.
+    all_reach_until: At,
     /// Until when a machine whose PID 1 did not run may still have a role.
     demotes_by: Vec<At>,
 }
@@ -59,6 +61,7 @@ impl Exclusive {
             pinged: vec![None; machines],
             holds: vec![vec![None; machines]; groups],
             several: false,
+            all_reach_until: FOR_GOOD,
             promotable: (0..groups).map(|group| plan.cluster.promotable(group)).collect(),
             named: vec![vec![vec![None; machines]; machines]; groups],
             grace: vec![Duration::ZERO; machines],
@@ -105,11 +108,16 @@ impl Exclusive {
         self.pinged[id] = Some((now, run.map_or(now, |(_, since)| since)));
     }
 
+    /// Records whether the cables let all machines reach the ping group.
+    pub(crate) fn cabled(&mut self, now: At, all_reach: bool) {
+        self.all_reach_until = if all_reach { FOR_GOOD } else { self.all_reach_until.min(now) };
+    }
+
     /// Gives a machine that was paused a short time to notice. Its clocks stood still, so it trusts
     /// its lease to the end.
     pub(crate) fn ails(&mut self, now: At, id: usize, old: Ills, new: Ills) {
         if old.still() || old.stuck {
-            self.demotes_by[id] = now + YIELD;
+            self.demotes_by[id] = now + self.bounds[id].release + YIELD;
         }
         if old.paused && !new.paused {
             self.grace[id] = now + self.bounds[id].lease + YIELD;
@@ -119,14 +127,18 @@ impl Exclusive {
     /// Records a fresh heartbeat that reached PID 1.
     pub(crate) fn heard(&mut self, now: At, id: usize, origin: &Origin) {
         let from = origin.machine;
-        let mut rival = false;
+        let mut knows_all = true;
         for (holds, named) in self.holds.iter().zip(&mut self.named) {
             if holds[from].is_some_and(|since| since <= origin.sent) {
                 named[id][from].get_or_insert(now);
-                rival = true;
             }
+            knows_all &= holds[id].is_none()
+                || named[id]
+                    .iter()
+                    .zip(holds)
+                    .any(|(at, since)| at.is_some() && *since > holds[id]);
         }
-        if rival {
+        if knows_all && self.holds.iter().any(|holds| holds[id].is_some()) {
             self.grace[id] = self.grace[id].min(now + YIELD);
         }
     }
@@ -221,6 +233,7 @@ impl Exclusive {
             self.pinged[id].filter(|(last, _)| now - *last <= window)
         };
         match (recent(a), recent(b)) {
+            _ if now <= self.all_reach_until + self.bounds[a].wait => true,
             (Some((last_a, since_a)), Some((last_b, since_b))) => {
                 since_a <= last_b && since_b <= last_a
             }

@@ -174,6 +174,10 @@ impl Checks {
         }
     }
 
+    pub(crate) fn cabled(&mut self, now: At, all_reach: bool) {
+        self.exclusive.cabled(now, all_reach);
+    }
+
     pub(crate) fn pinged(&mut self, now: At, id: usize) {
         self.exclusive.pinged(now, id);
     }

@@ -3,8 +3,8 @@
 use core::time::Duration;
 
 use super::draft::{Draft, ms, secs, timing};
-use super::{Scenario, expect, first_from, many_bound, promises_suffice, taken_over};
-use crate::plan::{Fault, On, Part, Plan, Policy, Way, Wire};
+use super::{Scenario, expect, first_from, many_bound, promises_suffice, taken_over, undisturbed};
+use crate::plan::{Fault, On, Part, Plan, Policy, Quality, Way, Wire};
 
 /// A pair with a witness whose clock is not much better than theirs.
 pub(super) fn pair(draft: &mut Draft) {
@@ -202,10 +202,7 @@ pub(super) const WITNESS_FAR: Scenario = Scenario {
         pair(draft);
         draft.profile("prompt");
         let delay = draft.rng.time(ms(5), ms(90));
-        draft.plan.wires.push((
-            crate::plan::Wire::Witness,
-            crate::plan::Quality { delay, ..Default::default() },
-        ));
+        draft.plan.wires.push((Wire::Witness, Quality { delay, ..Default::default() }));
         let at = draft.moment();
         draft.fault(at, secs(3), Fault::PowerCut(1));
     },

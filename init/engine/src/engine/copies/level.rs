@@ -10,7 +10,7 @@
 //! - nodes are fenced: the partner would have powered this node off first; or
 //! - a majority has a view without the partner, and its last report to each of them was "level"; or
 //! - the witness votes for this node, and has not voted for the partner since this node last held
-//!   the group.
+//!   the group, or had a right to promote.
 //!
 //! Older releases never report "level", so nothing is concluded about them.
 
@@ -32,8 +32,8 @@ pub(super) struct Level {
     asked_at: Option<Now>,
     /// The partner's present incarnation may have heard, as a member, that this node is level.
     pub(super) is_promised: bool,
-    /// The witness's incarnation and its stamp of the partner's newest vote, from when this node held
-    /// the group. `None` once either has changed.
+    /// The witness's incarnation and its stamp of the partner's newest vote, from when the replica
+    /// here was known to be current. `None` once either has changed.
     witnessed: Option<(u64, u64)>,
     /// The witness's vote for this node keeps the partner from a vote until then.
     voted_until: Now,
@@ -51,9 +51,9 @@ impl Level {
     }
 
     /// Takes an answer of the witness. A vote in it would last until `lease_end`.
-    pub(super) fn hear_witness(&mut self, answer: &Answer, holds: bool, lease_end: Now) {
+    pub(super) fn hear_witness(&mut self, answer: &Answer, is_current: bool, lease_end: Now) {
         let shown = answer.last_rival.map(|stamp| (answer.challenge.life, stamp));
-        self.witnessed = shown.filter(|_| holds || shown == self.witnessed);
+        self.witnessed = shown.filter(|_| is_current || shown == self.witnessed);
         if answer.word == Word::Granted {
             self.voted_until = lease_end;
         }

@@ -41,6 +41,9 @@ pub(super) fn kinds(cluster: &ClusterPlan) -> Vec<Kind> {
         (only(cluster.disks, 1), |draft| Fault::HungDisk(node(draft))),
         (only(cluster.servers.is_some(), 3), |draft| Fault::NoServers(node(draft))),
         (only(cluster.router.is_some(), 6), speaker),
+        (only(cluster.router.is_some(), 6), |draft| {
+            Fault::Operator(node(draft), Wish::Adopt(File::Grown))
+        }),
     ];
     weighted.into_iter().flat_map(|(weight, kind)| core::iter::repeat_n(kind, weight)).collect()
 }
@@ -260,9 +263,6 @@ fn command(draft: &mut Draft) -> Fault {
 }
 
 fn new_file(draft: &mut Draft) -> Fault {
-    let file = match draft.plan.cluster.router {
-        Some(_) if draft.rng.chance(500) => File::Grown,
-        _ => draft.rng.pick(&[File::Changed, File::Remade, File::Remade, File::BothKeys]),
-    };
+    let file = draft.rng.pick(&[File::Changed, File::Remade, File::Remade, File::BothKeys]);
     Fault::Operator(node(draft), Wish::Adopt(file))
 }
