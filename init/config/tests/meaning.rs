@@ -51,13 +51,13 @@ fn the_example_means_what_it_says() {
     let timing = cluster.timing;
     assert_eq!(
         (timing.keepalive, timing.warntime, timing.deadtime),
-        (millis(100), millis(150), millis(215))
+        (millis(100), millis(300), millis(600))
     );
     assert_eq!(
         (timing.initdead, timing.linkwait, timing.release),
-        (millis(10_000), millis(10_000), millis(5))
+        (millis(10_000), millis(10_000), millis(50))
     );
-    assert!(timing.lease > millis(205) && timing.lease < millis(206), "{:?}", timing.lease);
+    assert!(timing.lease > millis(538) && timing.lease < millis(539), "{:?}", timing.lease);
     let paths: Vec<_> =
         cluster.paths.iter().map(|path| (path.name.as_str(), path.public)).collect();
     assert_eq!(paths, [("crossover", false), ("lan", true), ("serial", false)]);
@@ -86,7 +86,7 @@ fn appearance_does_not_change_the_hash_and_secrets_do() {
     for same in [
         format!("# a comment\n{}", example()),
         // These are the values of the profile anyway.
-        example() + "\n[timing]\ndeadtime = \"215ms\"\nkeepalive = \"0.1s\"\n",
+        example() + "\n[timing]\ndeadtime = \"600ms\"\nkeepalive = \"0.1s\"\n",
     ] {
         assert_eq!(hash(&same), known, "{same}");
     }

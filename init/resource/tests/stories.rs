@@ -530,7 +530,7 @@ fn at_once_is_by_a_kill_also_when_it_is_being_asked() {
         if asked {
             story.demote(90, false);
         }
-        assert_eq!(story.demote(100, true), seen(&[Kill(WEB)], &[Failed(WEB, FailedWhy::Role)]));
+        assert_eq!(story.demote(100, true), seen(&[Kill(WEB)], &[Failed(WEB, FailedWhy::Deposed)]));
         assert_eq!(story.did(110, Did::Kill, Ok(())), seen(&[], &[Demoted(WEB)]));
     }
 }
@@ -547,7 +547,7 @@ fn a_promotion_that_hangs_leaves_no_doubt() {
 fn a_demotion_overtakes_a_promotion_that_may_have_happened() {
     let mut story = ready();
     story.promote(20);
-    assert_eq!(story.demote(30, false), seen(&[Kill(WEB)], &[Failed(WEB, FailedWhy::Role)]));
+    assert_eq!(story.demote(30, false), seen(&[Kill(WEB)], &[Failed(WEB, FailedWhy::Deposed)]));
     assert_eq!(story.did(40, Did::Promote, Ok(())), seen(&[], &[]));
     assert_eq!(story.did(50, Did::Kill, Ok(())), seen(&[], &[Demoted(WEB)]));
 }

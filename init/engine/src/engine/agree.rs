@@ -33,7 +33,11 @@ impl Engine {
         };
         let me = self.config.me;
         let gone_on = self.fellows().iter().any(|node| {
-            let theirs = self.reported(node).and_then(|reported| reported.view);
+            // The deaf node of a pair is about to count as dead. Its view must not stop this node.
+            let reported = self
+                .reported(node)
+                .filter(|reported| self.node_count() > 2 || reported.mesh.contains(me));
+            let theirs = reported.and_then(|reported| reported.view);
             theirs.is_some_and(|theirs| theirs.epoch > view.epoch && !theirs.members.contains(me))
         });
         let Some(since) = self.views.note_left_out(now, gone_on) else {

@@ -294,6 +294,11 @@ impl Engine {
             let lasts = self.right_lasts(id, said & WAITS_LONG != 0);
             let until = sent.filter(|_| lends).map(|sent| sent + lasts);
             let copies = &mut self.groups[id.index()].copies;
+            let is_fellow =
+                beat.core.view.is_some_and(|view| view.members.contains(self.config.me));
+            if said & LEVEL != 0 && is_fellow && echo.acceptance == Acceptance::Confirmed {
+                copies.level.promised_by = Some(beat.boot());
+            }
             copies.doubted &= sent.is_none() || said & (SYNCED | LEVEL) == 0;
             // It heard a later heartbeat than the last one that lent a right, and accepts no older
             // one.

@@ -2,7 +2,7 @@
 
 use super::draft::{Draft, ms, secs, timing};
 use super::{Scenario, expect, first_from, taken_over, undisturbed};
-use crate::plan::{Fault, Part, Plan, Policy};
+use crate::plan::{Fault, On, Part, Plan, Policy, Way};
 
 pub(super) fn pair(draft: &mut Draft) {
     draft.cluster(2, Policy::Fence);
@@ -27,15 +27,20 @@ pub(super) const FENCE_TAKEOVER: Scenario = Scenario {
     judge: |plan, facts, _| taken_over(plan, facts, fence_bound(plan)),
 };
 
-/// Every cable between the nodes is cut. The holder has the other one switched off, and clients
+/// Every cable between the nodes is cut, in one direction or both. The holder has the other one switched off, and clients
 /// notice nothing.
 pub(super) const FENCE_SPLIT: Scenario = Scenario {
     name: "fence-split",
     make: |draft| {
         pair(draft);
         let at = draft.moment();
-        let lasts = draft.rng.time(secs(3), secs(12));
-        draft.split(at, lasts, Part::only(0));
+        let lasts = draft.rng.time(secs(5), secs(12));
+        let (these, those) = (Part::only(0), Part::only(1));
+        let (way, on) = (
+            draft.rng.pick(&[Way::Both, Way::Out, Way::In]),
+            draft.rng.pick(&[On::All, On::Heartbeats]),
+        );
+        draft.fault(at, lasts, Fault::Apart { these, those, way, on });
     },
     judge: |plan, facts, story| {
         undisturbed(plan, facts, story)?;

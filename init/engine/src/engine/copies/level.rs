@@ -18,7 +18,7 @@ use super::{Engine, HOPEFUL, LEVEL, RELAYS_LEVEL, RIGHT, USABLE};
 use crate::codec::Acceptance;
 use crate::membership::Authority;
 use crate::surface::{CopyState, CopyStatus};
-use crate::types::{GroupId, NodeId, Now};
+use crate::types::{BootId, GroupId, NodeId, Now};
 use crate::witness::{Answer, Word};
 
 /// The history of the replica here, in this incarnation.
@@ -32,6 +32,8 @@ pub(super) struct Level {
     asked_at: Option<Now>,
     /// The partner's present incarnation may have heard, as a member, that this node is level.
     pub(super) is_promised: bool,
+    /// The partner's incarnation that has made the same promise to this node.
+    pub(super) promised_by: Option<BootId>,
     /// The witness's incarnation and its stamp of the partner's newest vote, from when the replica
     /// here was known to be current. `None` once either has changed.
     witnessed: Option<(u64, u64)>,
@@ -111,8 +113,7 @@ impl Engine {
         };
         if self.fences() {
             // The partner waits for the acknowledgement of members only.
-            let view = self.incarnation(partner).and_then(|peer| peer.reported.view);
-            view.is_some_and(|view| view.members.contains(self.config.me))
+            self.groups[id.index()].copies.level.promised_by == self.boot_of(partner)
         } else if self.is_heard(partner) {
             true
         } else if self.awaits_vote() {
