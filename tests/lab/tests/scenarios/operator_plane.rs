@@ -288,7 +288,7 @@ fn slow_connections_and_random_requests_delay_no_heartbeat() {
 }
 
 #[test]
-fn pid_1_has_at_most_2_mb_and_the_example_18() {
+fn pid_1_and_the_example_stay_small() {
     if Effort::from_environment() == Effort::Quick {
         return kodo_tests_skip::skip("the quick build is larger");
     }
