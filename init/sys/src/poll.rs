@@ -4,7 +4,7 @@
 //! nothing.
 
 use std::os::fd::{AsFd, OwnedFd};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use rustix::event::epoll::{self, CreateFlags, Event, EventData, EventFlags};
 
@@ -117,16 +117,45 @@ impl Poller {
         Ok(epoll::delete(&self.fd, source)?)
     }
 
-    /// Waits until a source is ready, or for `timeout` (`None`: for ever). A signal ends the wait
-    /// without an event.
+    /// Waits until a source is ready, or for `timeout` (`None`: for ever). A signal does not end the
+    /// wait, so no event means that the time has passed.
     pub fn wait(&self, ready: &mut Ready, timeout: Option<Duration>) -> Result<()> {
-        let timeout = timeout.map(timespec);
+        let (began, mut left) = (timeout.map(|_| Instant::now()), timeout);
         ready.len = 0;
-        match epoll::wait(&self.fd, &mut ready.events[..], timeout.as_ref()) {
-            Ok(len) => ready.len = len,
-            Err(rustix::io::Errno::INTR) => {}
-            Err(error) => return Err(error.into()),
-        }
+        ready.len = loop {
+            match epoll::wait(&self.fd, &mut ready.events[..], left.map(timespec).as_ref()) {
+                Err(rustix::io::Errno::INTR) => {
+                    left =
+                        timeout.zip(began).map(|(all, began)| all.saturating_sub(began.elapsed()));
+                }
+                result => break result?,
+            }
+        };
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn signal_does_not_end_a_wait() {
+        extern "C" fn ignore(_: libc::c_int) {}
+        const WAIT: Duration = Duration::from_millis(200);
+        // SAFETY: the handler does nothing, and no other test uses this signal.
+        unsafe { libc::signal(libc::SIGURG, ignore as *const () as libc::sighandler_t) };
+        let waiter = std::thread::spawn(|| {
+            let began = Instant::now();
+            Poller::new().unwrap().wait(&mut Ready::new(), Some(WAIT)).unwrap();
+            began.elapsed()
+        });
+        let thread = std::os::unix::thread::JoinHandleExt::as_pthread_t(&waiter);
+        while !waiter.is_finished() {
+            // SAFETY: the thread has not been joined, so its id is valid.
+            unsafe { libc::pthread_kill(thread as libc::pthread_t, libc::SIGURG) };
+            std::thread::sleep(WAIT / 20);
+        }
+        assert!(waiter.join().unwrap() >= WAIT);
     }
 }
