@@ -25,6 +25,8 @@ pub(crate) struct Target {
     seq: u16,
     /// Pending requests, by the low bits of their sequence number.
     waiting: [Option<(u16, Now)>; limits::ECHOES],
+    /// When each of the last rounds through `waiting` began.
+    rounds: [Now; limits::ECHO_ROUNDS],
     due: Option<Now>,
     /// Until when requests may have a longer interval, and that interval.
     calm: (Now, Now),
@@ -46,6 +48,7 @@ impl Target {
             mark,
             seq: 0,
             waiting: [None; limits::ECHOES],
+            rounds: [Now::ZERO; limits::ECHO_ROUNDS],
             due: None,
             calm: (Now::ZERO, config.interval),
             was_calm: false,
@@ -119,14 +122,23 @@ impl Target {
             && echo.source == self.address
             && echo.ident == self.ident
             && echo.data == self.mark;
-        let slot = &mut self.waiting[slot(echo.seq)];
-        let Some((_, sent)) = slot.filter(|(seq, _)| ours && *seq == echo.seq) else {
+        let Some(sent) = ours.then(|| self.take_request(echo.seq)).flatten() else {
             return;
         };
-        *slot = None;
         self.hop.works(now);
         // Answers may arrive in another order. The newest request counts.
         self.answered = self.answered.max(Some(sent));
+    }
+
+    /// When a pending request was sent. For an old one, a slightly earlier time.
+    fn take_request(&mut self, seq: u16) -> Option<Now> {
+        let remembered = limits::ECHOES..limits::ECHOES * (limits::ECHO_ROUNDS - 1);
+        match remembered.contains(&usize::from(self.seq.wrapping_sub(seq))) {
+            true => Some(self.rounds[round(seq)]),
+            false => self.waiting[slot(seq)]
+                .take_if(|(pending, _)| *pending == seq)
+                .map(|(_, sent)| sent),
+        }
     }
 
     /// The next frame to send, if any.
@@ -147,10 +159,17 @@ impl Target {
     fn send(&mut self, now: Now) {
         self.seq = self.seq.wrapping_add(1);
         self.waiting[slot(self.seq)] = Some((self.seq, now));
+        if slot(self.seq) == 0 {
+            self.rounds[round(self.seq)] = now;
+        }
         self.echo = Some(self.seq);
     }
 }
 
 fn slot(seq: u16) -> usize {
     usize::from(seq) % limits::ECHOES
+}
+
+fn round(seq: u16) -> usize {
+    usize::from(seq) / limits::ECHOES % limits::ECHO_ROUNDS
 }

@@ -106,6 +106,24 @@ fn a_ping_lost_on_the_way_is_not_answered_by_the_next_one() {
 }
 
 #[test]
+fn answer_that_is_twenty_seconds_late_counts_and_is_never_dated_too_recently() {
+    let mut lan = Lan::new();
+    let host = lan.host(1, &["192.168.0.1/24"]);
+    let node = lan.node(18, config(&["192.168.0.18/24"], &[], &[], &["192.168.0.1"]));
+    lan.run(ms(50));
+    let mut late = lan.frames.iter().rfind(|(_, from, _)| *from == host).unwrap().2.clone();
+    lan.unplugged.push(host);
+    lan.run(ms(30_000));
+    // The answer to the request that left ten seconds after the first.
+    late[41] += 100;
+    correct(&mut late);
+    lan.deliver(node, &late);
+    lan.settle();
+    let [first, second] = lan.answers(node)[..] else { panic!("the answer does not count") };
+    assert!((first + ms(3_600)..=first + ms(10_000)).contains(&second), "{second:?}");
+}
+
+#[test]
 fn answers_count_once_and_only_when_they_are_ours() {
     let mut lan = Lan::new();
     let host = lan.host(1, &["192.168.0.1/24"]);

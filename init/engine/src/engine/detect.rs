@@ -27,6 +27,8 @@ pub(super) struct Detection {
     pub(super) wellness: Wellness,
     /// When a flood was last reported.
     pub(super) flooded_at: Option<Now>,
+    /// When other nodes last received this one on the public paths, long after its last answered ping.
+    heard_unanswered_at: Option<Now>,
     pub(super) pauses: Unhashed<Pauses>,
     /// State of each path towards each peer, as last logged.
     pub(super) shown: Unhashed<[[PathState; limits::PATHS]; limits::NODES]>,
@@ -70,6 +72,7 @@ impl Detection {
             pauses: Unhashed::default(),
             wellness: Wellness::default(),
             flooded_at: None,
+            heard_unanswered_at: None,
             shown: Unhashed([[PathState::Down; limits::PATHS]; limits::NODES]),
             doubted: Unhashed([[None; limits::PATHS]; limits::NODES]),
         }
@@ -242,9 +245,11 @@ impl Engine {
         let carrier = self.public().all(|path| self.detection.carriers[path.index()].up);
         let silence = limits::PING_SILENCE * self.config.timing.deadtime;
         let is_flooded = self.detection.flooded_at.is_some_and(|at| now < at + silence);
+        // A flood also takes many heartbeats, so one sign that the port sends is enough for long.
+        let sends =
+            self.detection.heard_unanswered_at.is_some_and(|at| now < at + limits::FLOODED_SILENCE);
         let answered = self.ping_age(now).is_some_and(|age| {
-            age < silence
-                || (is_flooded && age < limits::FLOODED_SILENCE && self.is_heard_in_public())
+            age < silence || (is_flooded && age < limits::FLOODED_SILENCE && sends)
         });
         carrier && self.peered && (answered || !self.config.pings)
     }
@@ -291,6 +296,13 @@ impl Engine {
     fn watch_clients(&mut self, now: Now) {
         if let Some(sent) = self.lease.ping {
             self.schedule.set(Timer::Detect, sent + self.config.timing.deadtime);
+            // Earlier reports may date from before a failure of the port.
+            if now >= sent + limits::MISSED * self.config.timing.deadtime
+                && self.detection.flooded_at > Some(sent)
+                && self.is_heard_in_public()
+            {
+                self.detection.heard_unanswered_at = Some(now);
+            }
         }
         let me = self.config.me;
         for node in self.config.node_ids() {
