@@ -72,7 +72,11 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
             if !yes {
                 confirm_takeover()?;
             }
-            order(&client, &Order::TakeoverAnyway, "taking over")
+            order(
+                &client,
+                &Order::TakeoverAnyway,
+                "the silent nodes are declared dead; `kodo status` shows whether the groups start",
+            )
         }
         Command::Cleanup { group } => {
             let said = format!("the failures of {group} are cleared");

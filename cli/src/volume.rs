@@ -141,6 +141,12 @@ pub(crate) fn run<'a>(
             }
         }
         VolumeAction::Vouch => {
+            if let Some(other) = others.first() {
+                return Err(Error::Refused(format!(
+                    "nothing was done: {} answers, and vouch is for a volume whose other node is powered off. Repair the network between the nodes",
+                    other.node
+                )));
+            }
             asked.confirm(&format!(
                 "Writes that {node} has missed will be lost. The other node must not boot again \
                  while {node} is off.\nIs the other node powered off?"

@@ -311,7 +311,7 @@ fn every_fault_is_a_concern_and_says_where() {
             },
         ),
         (
-            "node1 does not know whether its replica of data is current: boot or reconnect the other node; if that is lost for good, `kodo volume data vouch node1`",
+            "node1 does not know whether its replica of data is current: boot or reconnect the other node, which may be serving; only if that is off for good, `kodo volume data vouch node1`",
             |s| {
                 copy(s, CopyState::Unsure);
             },

@@ -44,10 +44,13 @@ pub fn judge(status: &mut Status) {
             .groups
             .iter()
             .find(|group| group.members.iter().any(|member| member.name == volume.name));
+        // A node asks for the proof that its replica is current only if it may start the group.
+        let waits = status.maintenance && volume.copy == crate::CopyState::Unsure;
+        let advice = if waits { ". Try `kodo maintenance off` first" } else { "" };
         concerns.extend(
-            volume
-                .concern(own)
-                .map(|text| Reason::Replica.of(group.map_or("", |group| &group.name), text)),
+            volume.concern(own).map(|text| {
+                Reason::Replica.of(group.map_or("", |group| &group.name), text + advice)
+            }),
         );
         concerns
             .extend(volume.usage_concern().map(|text| Reason::VolumeUsage.of(&volume.name, text)));

@@ -297,7 +297,7 @@ impl Volume {
             }
             (CopyState::Unsure, None) => format!(
                 "{node} does not know whether its replica of {name} is current: boot or reconnect \
-                 the other node; if that is lost for good, `kodo volume {name} vouch {node}`"
+                 the other node, which may be serving; only if that is off for good, `kodo volume {name} vouch {node}`"
             ),
             (CopyState::Unusable, None) if self.kind == VolumeKind::Shared => {
                 format!("{node} cannot use the shared disk of {name}: see its log")

@@ -22,7 +22,7 @@ const NOT_READY: &str = "this node has not set up its volumes yet";
 pub(super) struct Volumes {
     /// The number of the newest question that the node knows, by [`VolumeId`].
     questions: [u32; VOLUMES],
-    /// Whether no path brings heartbeats of the node with the other copy.
+    /// Whether no path brings heartbeats of the node with the other copy, nor does the witness vote for it.
     silent: [bool; VOLUMES],
     /// The address through which the replication is routed, while it uses the LAN.
     detours: [Option<IpAddr>; VOLUMES],
@@ -63,7 +63,13 @@ impl Pid1 {
                 continue;
             };
             let paths = &status.nodes[mirror.node.index()].paths;
-            volumes.silent[at] = paths.iter().all(|path| path.state == PathState::Down);
+            let voted = status
+                .witness
+                .as_ref()
+                .filter(|witness| witness.reachable)
+                .and_then(|witness| witness.holder.as_ref());
+            volumes.silent[at] = paths.iter().all(|path| path.state == PathState::Down)
+                && voted != Some(&status.nodes[mirror.node.index()].name);
             let Some((crossover, lan)) = &mirror.fallback else { continue };
             let up = || paths.iter().filter(|path| path.state == PathState::Up);
             let (detour, way) = match up().any(|path| path.name == crossover.as_str()) {
@@ -89,7 +95,7 @@ impl Pid1 {
         let why = match self.volume_named(name) {
             None => UNKNOWN,
             Some(id) if action == VolumeAction::Vouch && !silent(id) => {
-                "vouch is for a mirrored volume whose other node is powered off"
+                "vouch is for a mirrored volume whose other node is powered off: not while its heartbeats arrive, or the witness votes for it"
             }
             Some(id) if self.send_to_volumes(&ToVolume::Obey(token, id, action)) => {
                 let action = format!("{action:?}").to_lowercase();
