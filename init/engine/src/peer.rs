@@ -269,7 +269,14 @@ impl Candidates {
     /// The candidate to echo in this turn. Candidates not heard for `forget` are skipped: an echo
     /// could no longer prove anything for them.
     pub(crate) fn in_turn(&self, turn: u64, now: Now, forget: Now) -> Option<&Candidate> {
-        let alive = || self.slots.iter().filter(|slot| now - slot.last < forget);
+        // Queued or replayed frames of dead incarnations must not take the turns of a living one.
+        let is_proven = |slot: &Candidate| slot.proven.is_some_and(|at| now - at < forget);
+        let any_proven = self.slots.iter().any(is_proven);
+        let alive = || {
+            self.slots
+                .iter()
+                .filter(|slot| now - slot.last < forget && is_proven(slot) == any_proven)
+        };
         let count = alive().count() as u64;
         if count == 0 {
             return None;

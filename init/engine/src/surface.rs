@@ -228,6 +228,8 @@ pub enum Fatal {
     Drill = 4,
     /// The disk under data that is in use has failed, or was taken away.
     DiskLost = 5,
+    /// A volume must be given up while its writes are paused, so it cannot be unmounted.
+    VolumeFrozen = 6,
 }
 
 /// The severity of an [`Event`].

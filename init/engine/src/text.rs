@@ -297,7 +297,7 @@ impl<W: Write> Text<'_, W> {
             }
             Event::Abstains { peer } => {
                 self.node(peer)?;
-                self.put(" is silent; this node can start no group, so it does not request the witness's vote: see `kodo status`")
+                self.put(" is silent; this node can start no group, so it does not request the witness's vote")
             }
             Event::Unmet { peer, off: true } => {
                 self.node(peer)?;
@@ -489,6 +489,8 @@ impl<W: Write> Text<'_, W> {
                         Fatal::ReleaseOverdue => "the release was not confirmed in time",
                         Fatal::HelperLost => "a privileged helper was lost",
                         Fatal::DiskLost => "its disk has failed, or was taken away",
+                        Fatal::VolumeFrozen =>
+                            "its writes are paused and this node must give it up, so it cannot be unmounted",
                         Fatal::Drill => "drill requested by an operator",
                     },
                     fatal as u8

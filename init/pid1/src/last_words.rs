@@ -38,10 +38,13 @@ pub(crate) fn say(text: core::fmt::Arguments<'_>) {
 /// The text of a fatal reason.
 fn meaning(fatal: Fatal) -> &'static str {
     match fatal {
-        Fatal::StopFailed => "a VIP or service could not be stopped in time",
+        Fatal::StopFailed => "a VIP, service or volume could not be stopped in time",
         Fatal::ReleaseOverdue => "the lease ended and the release was not confirmed in time",
         Fatal::HelperLost => "a privileged helper died",
         Fatal::DiskLost => "the disk of a volume in use failed, or was taken away",
+        Fatal::VolumeFrozen => {
+            "a volume with paused writes had to be given up, and could not be unmounted"
+        }
         Fatal::Drill => "an operator's drill",
     }
 }

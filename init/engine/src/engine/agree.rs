@@ -129,6 +129,7 @@ impl Engine {
 
     /// Proposes a view if this node is the coordinator and the present view is outdated.
     fn lead(&mut self, now: Now) {
+        self.views.note_half(NodeSet::EMPTY);
         let me = self.config.me;
         let mine = self.views.ballot().filter(|ballot| ballot.coordinator == me);
         if !self.takes_part(now) || self.coordinator(now) != Some(me) {
@@ -260,7 +261,7 @@ impl Engine {
                 self.views.note_short(false);
                 return true;
             }
-            Authority::Asks => {}
+            Authority::Asks => self.views.note_half(desired),
             Authority::None => {
                 if self.views.note_short(true) {
                     let cluster = self.electorate_without(next.written_off);

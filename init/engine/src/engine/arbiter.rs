@@ -130,12 +130,12 @@ impl Engine {
         let cluster = self.electorate_without(NodeSet::EMPTY);
         let alive = self.mesh().with(self.config.me);
         // A half that has no common view yet needs the vote to form one.
-        let is_forming = cluster.authority(side) == Authority::None
-            && !alive.is_subset(self.members())
-            && !alive.iter().any(|node| self.reported(node).is_some_and(|theirs| theirs.leased));
-        let side = if is_forming { alive } else { side };
+        let is_forming = self.views.half().len() > 1
+            && !(self.holds_any() && cluster.authority(side) == Authority::Asks);
+        let side = if is_forming { self.views.half() } else { side };
         let wants = self.hears_witness(now)
             && match self.views.role() {
+                MemberState::Member | MemberState::Observer if is_forming => true,
                 MemberState::Member | MemberState::Leaving if self.holds_any() => true,
                 // The nodes that this one hears may not all hear each other.
                 MemberState::Member if side.len() > 1 && side == self.members() => true,

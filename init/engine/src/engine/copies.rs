@@ -33,7 +33,7 @@ use crate::limits;
 use crate::membership::Authority;
 use crate::pauses::Reading;
 use crate::schedule::Timer;
-use crate::surface::{CopyState, CopyStatus, Event, Fatal, Gone};
+use crate::surface::{CopyState, CopyStatus, Event, Fatal, Gone, Phase};
 use crate::timing;
 use crate::types::{GroupId, NodeId, NodeSet, Now, ResourceId};
 use crate::witness::Client;
@@ -385,6 +385,10 @@ impl Engine {
         // An incarnation that leaves in order starts nothing any more, so its right does not matter.
         let partner = self.partner(id).and_then(|partner| self.incarnation(partner));
         let left = partner.is_some_and(|peer| peer.reported.standing == Standing::Leaving);
+        // Otherwise the replicas may reconnect, and the unmount goes on.
+        let is_overtaken = self.partner(id).is_some_and(|partner| {
+            self.is_last_holder(partner, id) && self.phase_on(partner, id) == Phase::Running
+        });
         let group = &mut self.groups[id.index()];
         let copies = &mut group.copies;
         if !copies.own.asks {
@@ -397,8 +401,11 @@ impl Engine {
             return self.schedule.set(Timer::Run, again);
         }
         if !group.claim.may_act() || !leased || copies.doubted {
-            if self.resources[resource.index()] == Member::Running {
-                self.outbox.reset(Fatal::StopFailed, Some(resource));
+            let member = self.resources[resource.index()];
+            if member == Member::Running
+                || (is_overtaken && matches!(member, Member::Stopping { .. }))
+            {
+                self.outbox.reset(Fatal::VolumeFrozen, Some(resource));
             }
             return;
         }

@@ -304,6 +304,10 @@ impl Engine {
             let holds = planned.contains(wish.node) && own.left != wish.epoch;
             (pending || wish.lasting || holds).then_some((wish.node, pending))
         });
+        // A start that was only planned does not happen while the group must not be touched.
+        let has_begun = |node: &NodeId| {
+            clone || !self.is_pinned(group) || holds(node) || self.is_last_holder(*node, group)
+        };
         // A group that cannot be stopped stays where it is, whatever the plan was.
         let stuck = match clone {
             true => None,
@@ -315,7 +319,7 @@ impl Engine {
             unwell: members.iter().filter(unwell).collect(),
             holders: stuck.unwrap_or_else(|| members.iter().filter(holds).collect()),
             running: members.iter().filter(runs).collect(),
-            planned: stuck.unwrap_or(planned),
+            planned: stuck.unwrap_or_else(|| planned.iter().filter(has_begun).collect()),
             prefer,
             waiting,
             damped: damped_until.is_some_and(|until| now < until),

@@ -78,6 +78,14 @@ impl Engine {
             };
             let ours = self.groups[id.index()].claim;
             match claims::judge(&ours, self.config.me, &theirs, peer) {
+                // An orderly stop may take long.
+                Verdict::Peace
+                    if self.groups[id.index()].phase == Phase::Stopping
+                        && theirs.hold == Hold::Holding
+                        && ours.over != Some((theirs.tenure, peer)) =>
+                {
+                    self.give_way(now, id)
+                }
                 Verdict::Peace => {}
                 Verdict::Superseded => {
                     self.outbox.log(Event::Superseded {

@@ -2,6 +2,7 @@
 
 use super::Engine;
 use crate::claims::Claim;
+use crate::claims::Hold;
 use crate::config::Config;
 use crate::counters::Counters;
 use crate::group::BanCause;
@@ -158,7 +159,8 @@ impl Engine {
         // A node that releases the group may be heard later than its successor.
         let there = self.others().filter_map(|node| {
             let claim = self.alive(node)?.reported.claim(id);
-            claim.may_act().then_some((claim.tenure, node))
+            let is_deposed = claim.hold == Hold::Releasing && !self.is_last_holder(node, id);
+            (claim.may_act() && !is_deposed).then_some((claim.tenure, node))
         });
         let there = there.max().map(|(_, node)| node);
         let banned = self.is_barred(id) || self.is_copy_old(id);

@@ -43,6 +43,8 @@ pub(super) struct Views {
     /// The newest view voted for by which some of them come back. Kept until it is installed, or
     /// until its author shows that it never was.
     pledged: Option<View>,
+    /// The members of a view that this node would propose, if the arbiter voted for them.
+    half: NodeSet,
     /// Missing votes were already logged.
     short: Unhashed<bool>,
 }
@@ -83,6 +85,7 @@ impl Views {
             declared_dead: NodeSet::EMPTY,
             written_off: NodeSet::EMPTY,
             pledged: None,
+            half: NodeSet::EMPTY,
             short: Unhashed::default(),
         }
     }
@@ -201,6 +204,15 @@ impl Views {
     pub(super) fn note_torn(&mut self, now: Now, torn: bool) -> Option<Now> {
         self.torn_since = torn.then(|| self.torn_since.unwrap_or(now));
         self.torn_since
+    }
+
+    pub(super) fn half(&self) -> NodeSet {
+        self.half
+    }
+
+    /// Records the members of a view that needs the arbiter, or that there is no such view.
+    pub(super) fn note_half(&mut self, members: NodeSet) {
+        self.half = members;
     }
 
     /// Records whether votes are missing. True if that has changed.

@@ -24,7 +24,9 @@ pub(super) struct Stalls {
 
 impl Stalls {
     pub(super) fn new() -> Stalls {
-        Stalls { accounts: Accounts::open().ok(), readings: Default::default(), unexplained: None }
+        let accounts = Accounts::open().ok();
+        let first = accounts.as_ref().and_then(Accounts::read).unwrap_or_default();
+        Stalls { accounts, readings: [first; 3], unexplained: None }
     }
 
     fn read(&self) -> Option<Times> {

@@ -94,7 +94,7 @@ pub(crate) fn add(
     }
 }
 
-/// Warns of a tight profile where a needless failover is expensive.
+/// Warns of short times where a needless failover is expensive.
 pub(crate) fn hiccups(
     sink: &mut Sink<'_>,
     general: &General,
@@ -102,8 +102,7 @@ pub(crate) fn hiccups(
     has_volumes: bool,
     has_roles: bool,
 ) {
-    let Some(profile) = general.profile.as_ref().filter(|profile| profile.get_ref().is_tight())
-    else {
+    let Some(profile) = &general.profile else {
         return;
     };
     let fences =
