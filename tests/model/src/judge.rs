@@ -237,6 +237,13 @@ impl Judge {
         }
     }
 
+    /// A node begins a tenure. It acts only when the first members have started.
+    pub(crate) fn claims(&mut self, n: usize, epoch: u64) {
+        if epoch <= self.records[n].known {
+            self.breaks(Broken::EpochFell);
+        }
+    }
+
     /// A node begins to act.
     pub(crate) fn begins(
         &mut self,
@@ -247,9 +254,6 @@ impl Judge {
         members: &[usize],
         setting: &Setting,
     ) {
-        if epoch <= self.records[n].known {
-            self.breaks(Broken::EpochFell);
-        }
         let (wait, accept) = (setting.wait(), setting.policy == Policy::Accept);
         for other in (0..nodes.len()).filter(|other| *other != n) {
             let Tenure::Open { life } = self.records[other].tenure else {
@@ -279,7 +283,7 @@ impl Judge {
         }
         let record = &mut self.records[n];
         record.tenure = Tenure::Open { life: nodes[n].lives };
-        (record.epoch, record.known, record.stops_by) = (epoch, epoch, None);
+        (record.epoch, record.known, record.stops_by) = (epoch, record.known.max(epoch), None);
     }
 
     /// The newest tenure known to a node.

@@ -335,7 +335,12 @@ impl World<'_> {
                 }
                 Effect::ResetSelf(fatal) => {
                     self.say(n, || format!("resets itself: {fatal:?}"));
-                    if !self.state.copies.is_some_and(|copies| copies.is_frozen(n)) {
+                    // The news that writes go on may still be under way.
+                    let thaws = fatal == kodo_engine::surface::Fatal::VolumeFrozen
+                        && self.state.flights.iter().any(|flight| {
+                            flight.to == n && matches!(flight.what, Cargo::Copy { .. })
+                        });
+                    if !thaws && !self.state.copies.is_some_and(|copies| copies.is_frozen(n)) {
                         self.state.judge.resets(n, self.state.now);
                     }
                     self.state.switch_off(n);
@@ -420,6 +425,12 @@ impl World<'_> {
 
     fn note(&mut self, n: usize, event: &Event) {
         let judge = &mut self.state.judge;
+        if let Event::Takeover { epoch, .. }
+        | Event::Starting { epoch, .. }
+        | Event::Resumed { epoch, .. } = event
+        {
+            judge.claims(n, *epoch);
+        }
         match event {
             Event::Takeover { .. } => judge.mark(Mark::Takeover),
             Event::LeaseEnded { .. } => judge.mark(Mark::LeaseEnded),

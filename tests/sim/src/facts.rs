@@ -35,6 +35,8 @@ pub struct Facts {
     pub(crate) interrupted: BTreeMap<usize, usize>,
     /// By group: the machine that began to start it last.
     pub(crate) starters: BTreeMap<usize, usize>,
+    /// By group and machine: when a start began that has not bound the VIP yet.
+    pub(crate) starting: BTreeMap<(usize, usize), At>,
     /// In the order of their beginnings.
     pub tenures: Vec<Tenure>,
     /// Incarnations that ended, with the reason.
@@ -137,6 +139,8 @@ pub struct Tenure {
     pub group: usize,
     /// The machine.
     pub machine: usize,
+    /// When the group's first member started.
+    pub started: At,
     /// When it began.
     pub from: At,
     /// When it ended. `None` if it goes on.
@@ -168,7 +172,8 @@ pub struct Asked {
 impl Facts {
     pub(crate) fn bound(&mut self, now: At, machine: usize, group: usize) {
         self.interrupted.remove(&group);
-        self.tenures.push(Tenure { group, machine, from: now, until: None });
+        let started = self.starting.remove(&(group, machine)).unwrap_or(now);
+        self.tenures.push(Tenure { group, machine, started, from: now, until: None });
     }
 
     pub(crate) fn logged(&mut self, now: At, kind: EventKind) {

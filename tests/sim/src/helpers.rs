@@ -41,6 +41,10 @@ impl World {
                 self.group_starts(id, group);
             }
         }
+        if let Action::Bind(vip, _) = action {
+            // A group that resumes starts nothing else.
+            self.facts.starting.entry((vip.0.into(), id)).or_insert(now);
+        }
         if matches!(action, Action::Mount(..)) {
             self.group_starts(id, 0);
         }
@@ -73,6 +77,7 @@ impl World {
     fn group_starts(&mut self, id: usize, group: usize) {
         self.checks.starts(self.now(), id, group, &self.machines);
         self.facts.starters.insert(group, id);
+        self.facts.starting.insert((group, id), self.now());
         self.facts.interrupted.remove(&group);
     }
 

@@ -279,13 +279,22 @@ impl World {
             port => Input::Packet(Port(port), bytes),
         };
         node.handle(local, input);
+        // A heartbeat over UDP may need its next hop first.
+        let over_udp = self.plan.cluster.udp;
+        let carries_heartbeat = |bytes: &[u8]| match packet::parse(bytes) {
+            Packet::Heartbeat => true,
+            Packet::Arp(arp) => {
+                over_udp && arp.request && !arp.sender.is_unspecified() && arp.sender != arp.target
+            }
+            _ => false,
+        };
         let mut acts = None;
         while let Some(output) = node.poll() {
             match output {
                 Output::Log(line) => {
                     self.story.log(now, id, line.at, line.level, &line.text);
                 }
-                Output::Packet(Port(port), bytes) if packet::parse(&bytes) == Packet::Heartbeat => {
+                Output::Packet(Port(port), bytes) if carries_heartbeat(&bytes) => {
                     self.send(id, port, &bytes);
                 }
                 Output::Serial(line, bytes) => self.send_serial(id, line.0, &bytes),

@@ -232,7 +232,10 @@ impl World {
         let is_calm = self.faults().next().is_none()
             && (0..2).all(|id| self.copy(id).status().state == CopyState::Synced)
             && self.machines.iter().any(|machine| machine.speaks(0, now))
-            && self.machines.iter().all(|machine| machine.has_met && machine.answers());
+            && self
+                .machines
+                .iter()
+                .all(|machine| machine.has_met && machine.answers() && machine.ports[0].carrier);
         let news = self.machines[id].config.engine.timing.keepalive * 4;
         let copy = self.copy(id);
         copy.calm_since = is_calm.then(|| copy.calm_since.unwrap_or(now));

@@ -66,6 +66,61 @@ fn acknowledged_records_survive() {
     story.end();
 }
 
+/// The active node stalls under a writing client, until its peer has taken over and written more.
+#[test]
+#[ignore = "long"]
+fn node_that_was_replaced_in_a_stall_resets_at_once_and_loses_no_record() {
+    let (story, active, heir) = pair(&[]);
+    let (first, before) = (story.port(&active), story.now());
+    let mut kept = story.writes(&active, 0..20);
+    std::thread::scope(|scope| {
+        let writer = scope.spawn(|| write(first, 20..u32::MAX));
+        story.lab.stall(&active).expect("a node");
+        story.served_by(&heir, SOON);
+        kept.extend(story.writes(&heir, 1_000_000..1_000_020));
+        story.lab.unstall(&active).expect("a node");
+        kept.extend(writer.join().expect("the client"));
+    });
+    story.says(&active, "a volume with paused writes", before, SOON);
+    story.settled();
+    story.moves(GROUP, &heir, &active, SOON);
+    let found = story.records(&active);
+    assert!(found.is_superset(&kept), "lost: {:?}", kept.difference(&found));
+    story.measured();
+}
+
+/// 0.4.0 does not report whether its replica is level. With each release as the standby, an old replica
+/// stays unused, and a current one takes over.
+#[test]
+#[ignore = "long"]
+fn records_survive_beside_release_0_4() {
+    let old = kodo_tests_lab::released("6b95e5ba", cluster(&[]));
+    let story = Story::beside(cluster(&[]), &old, MEMORY_MB);
+    let mut kept = BTreeSet::new();
+    for base in [0, 2_000_000] {
+        story.settled();
+        let (active, heir) = story.roles(SOON);
+        let port = story.port(&active);
+        story.isolate(&heir);
+        story.volume(&active, "alone", |volume| volume["copy"] == "alone");
+        kept.extend(story.writes(&active, base..base + 10));
+        story.lab.power_off(&active).expect("power");
+        story.lab.heal_all();
+        holds_back(&story, &heir);
+        story.lab.power_on(&active).expect("power");
+        story.settled();
+        kept.extend(std::thread::scope(|scope| {
+            let writer = scope.spawn(|| write(port, base + 10..u32::MAX));
+            story.lab.power_off(&active).expect("power");
+            writer.join().expect("the client")
+        }));
+        story.served_by(&heir, SOON);
+        assert!(story.records(&heir).is_superset(&kept));
+        story.lab.power_on(&active).expect("power");
+    }
+    story.measured();
+}
+
 /// The active node goes on alone and dies. The other one has old data, and serves only when an
 /// operator vouches for it. When the first one is back, the operator chooses between the two.
 #[test]
@@ -76,6 +131,9 @@ fn an_old_copy_serves_only_by_order() {
     volume(&story, &["vouch", &other, "--yes"], 1, "powered off");
     story.isolate(&other);
     story.writes(&active, 5..10);
+    volume(&story, &["vouch", &other, "--yes"], 1, "nothing was done");
+    let only = story.admin(&other).address().to_string();
+    volume(&story, &["vouch", &other, "--yes", "--node", &only], 1, "the witness votes");
     story.lab.power_off(&active).expect("power");
     story.lab.heal_all();
     holds_back(&story, &other);

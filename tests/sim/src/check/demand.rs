@@ -121,9 +121,25 @@ impl World {
             Policy::Fence => side.iter().all(|id| self.may_fence(id)),
         };
         side.iter().all(is_linked)
+            && self.may_readmit(side)
             && (cluster.policy == Policy::Accept
                 || votes > cluster.all_votes()
                 || (votes == cluster.all_votes() && breaks_tie()))
+    }
+
+    /// Nodes that an operator declared dead return only by a majority of the others.
+    fn may_readmit(&self, side: Part) -> bool {
+        let cluster = &self.plan.cluster;
+        let is_counted = |id: &usize| {
+            !self.is_set(|engine| {
+                engine.view().is_some_and(|view| view.written_off.contains(NodeId::from_index(*id)))
+            })
+        };
+        let counted = || (0..cluster.nodes).filter(is_counted);
+        let votes = |inside: bool| {
+            counted().filter(|id| side.has(*id) == inside).map(|id| cluster.votes(id)).sum::<u32>()
+        };
+        counted().count() == cluster.nodes || votes(true) > votes(false)
     }
 
     /// A machine that was paused takes a node that has rebooted meanwhile for a duplicate.

@@ -40,6 +40,10 @@ pub(crate) struct Takeover {
     tenure: Vec<Vec<Tenure>>,
     /// By group and machine: whether its newest start was a takeover without a fault.
     rightful: Vec<Vec<bool>>,
+    /// By group and machine: when it last bound the address.
+    bound_at: Vec<Vec<At>>,
+    /// Both sides of a split may serve.
+    may_split: bool,
 }
 
 impl Takeover {
@@ -50,6 +54,8 @@ impl Takeover {
             nodes: plan.cluster.nodes,
             tenure: vec![vec![Tenure::None; machines]; groups],
             rightful: vec![vec![false; machines]; groups],
+            bound_at: vec![vec![At::ZERO; machines]; groups],
+            may_split: !plan.cluster.policy.excludes(),
         }
     }
 
@@ -85,6 +91,7 @@ impl Takeover {
 
     pub(crate) fn bound(&mut self, now: At, id: usize, group: usize, eye: &Eye<'_>) -> Found {
         self.tenure[group][id] = Tenure::Unconfirmed(eye.machines[id].life);
+        self.bound_at[group][id] = now;
         if core::mem::take(&mut self.rightful[group][id]) {
             return None;
         }
@@ -108,7 +115,8 @@ impl Takeover {
             // The old holder's own bound counts, whatever the taker's file says.
             let wait = self.bounds[other].wait_of(group);
             let silent = me.clock.local(now).saturating_sub(since);
-            if silent + ROUNDING < wait && !self.left_out(now, id, other, eye) {
+            let is_unheard_of = self.may_split && self.bound_at[group][other] + silent > now;
+            if silent + ROUNDING < wait && !is_unheard_of && !self.left_out(now, id, other, eye) {
                 let (name, old, vip) = (Name(id), Name(other), Vip(group));
                 let text = format!(
                     "{name} binds the {vip} {silent:?} after it heard {old} (its last holder) last; W is {wait:?}"

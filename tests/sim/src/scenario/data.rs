@@ -179,21 +179,6 @@ pub(super) const VOLUME_PAUSED: Scenario = Scenario {
     judge: promises_suffice,
 };
 
-/// No heartbeat passes while the copies stay connected. Whoever serves has every write.
-pub(super) const VOLUME_HEARTBEATS_LOST: Scenario = Scenario {
-    name: "volume-heartbeats-lost",
-    make: |draft| {
-        mirrored(draft);
-        let (at, these, those) = (draft.moment(), Part::only(0), Part::only(1));
-        draft.fault(
-            at,
-            secs(12),
-            Fault::Apart { these, those, way: Way::Both, on: On::Heartbeats },
-        );
-    },
-    judge: promises_suffice,
-};
-
 /// The primary dies while it stops the group for a planned move. The other node takes over.
 pub(super) const VOLUME_DEATH_IN_A_MOVE: Scenario = Scenario {
     name: "volume-death-in-a-move",

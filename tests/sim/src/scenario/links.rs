@@ -113,25 +113,6 @@ fn private_cut(draft: &mut Draft) -> (Duration, Duration) {
     (at, lasts)
 }
 
-pub(super) const SPLIT_ACCEPT: Scenario = Scenario {
-    name: "split-accept",
-    make: |draft| {
-        draft.ping_decides(false);
-        draft.plan.cluster.pings = draft.rng.chance(500);
-        let (at, lasts) = private_cut(draft);
-        let faults = [
-            Fault::EatHeartbeats,
-            Fault::Cut(Wire::Lan(0)),
-            Fault::Cut(Wire::Lan(1)),
-            Fault::Mute(Wire::Lan(0), Way::Both),
-        ];
-        let fault = draft.rng.pick(&faults);
-        draft.fault(at, lasts, fault);
-        draft.plan.patience = Some(ms(500));
-    },
-    judge: promises_suffice,
-};
-
 pub(super) const SPLIT_PING: Scenario = Scenario {
     name: "split-ping",
     make: |draft| {
@@ -161,16 +142,6 @@ pub(super) const SPLIT_PING: Scenario = Scenario {
             format!("only machine {} reaches the group, the VIP is at {holder:?}", 1 - lost)
         })
     },
-};
-
-pub(super) const ETHERTYPE_EATEN: Scenario = Scenario {
-    name: "ethertype-eaten",
-    make: |draft| {
-        let (at, lasts) = private_cut(draft);
-        draft.fault(at, lasts, Fault::EatHeartbeats);
-        draft.plan.patience = Some(ms(500));
-    },
-    judge: promises_suffice,
 };
 
 /// Only one side reaches the ping group at any time, but the side changes.

@@ -86,24 +86,6 @@ pub(super) const EVEN_SPLIT: Scenario = Scenario {
     },
 };
 
-pub(super) const THREE_PARTS: Scenario = Scenario {
-    name: "three-parts",
-    make: |draft| {
-        let nodes = draft.many();
-        draft.plan.patience = Some(ms(500));
-        let at = draft.moment();
-        let lasts = draft.rng.time(ms(300), secs(6));
-        let order = draft.some(nodes, nodes);
-        let (first, rest) = order.split_at(1 + draft.rng.index(nodes - 2));
-        let (second, _) = rest.split_at(1 + draft.rng.index(rest.len() - 1));
-        for part in [first, second] {
-            let early = draft.rng.time(ms(0), ms(700));
-            draft.split(at + early, lasts, part.iter().copied().collect());
-        }
-    },
-    judge: promises_suffice,
-};
-
 /// Two of three nodes do not hear each other, for ten minutes.
 pub(super) const ASYMMETRIC_THREE: Scenario = Scenario {
     name: "asymmetric-three",

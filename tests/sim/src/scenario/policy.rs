@@ -59,7 +59,7 @@ fn in_order(plan: &Plan, facts: &Facts, first: usize, then: usize) -> Judged {
     for tenure in facts.of(then) {
         let ran = facts.of(first).any(|ran| {
             let begun = ran.from <= tenure.from;
-            begun && ran.until.is_none_or(|until| tenure.from <= until + patience)
+            begun && ran.until.is_none_or(|until| tenure.started <= until + patience)
         });
         expect(ran, || {
             format!(

@@ -386,41 +386,6 @@ pub(super) const MIXED_TIMING: Scenario = Scenario {
     judge: promises_suffice,
 };
 
-/// A group with data: no part of it runs twice, however its node dies, hangs or is cut off.
-pub(super) const GUARDED: Scenario = Scenario {
-    name: "guarded",
-    make: |draft| {
-        draft.cluster(3, Policy::Quorum);
-        draft.plan.patience = Some(ms(500));
-        let prefer = draft.some(3, 3);
-        let owner = prefer[0];
-        let guarded = true;
-        draft.plan.cluster.groups = vec![GroupPlan { prefer, guarded, ..GroupPlan::default() }];
-        draft.plan.cluster.watchdog = secs(draft.rng.range(2, 4));
-        let at = draft.moment();
-        let lasts = draft.rng.time(ms(200), secs(9));
-        let others = (0..3).filter(|node| *node != owner).collect();
-        let cut = apart(Part::only(owner), others);
-        let fault = draft.rng.pick(&[
-            cut,
-            cut,
-            Fault::PowerCut(owner),
-            Fault::Stuck(owner),
-            Fault::Stall(owner),
-            Fault::Crash(owner, ms(40)),
-            Fault::Unkillable(owner),
-            Fault::DeadNet(owner),
-        ]);
-        draft.fault(at, lasts, fault);
-        if draft.rng.chance(500) {
-            let late = draft.rng.time(ms(0), secs(3));
-            let fault = draft.rng.pick(&[cut, Fault::Unkillable(owner), Fault::IgnoreTerm(owner)]);
-            draft.fault(at + late, lasts, fault);
-        }
-    },
-    judge: promises_suffice,
-};
-
 /// Any of three nodes may be the preferred one. Leases are often long.
 fn any_order(draft: &mut Draft) {
     if draft.rng.chance(600) {

@@ -87,6 +87,19 @@ pub(super) fn last_blow(draft: &mut Draft) -> Fault {
     }
 }
 
+/// The order that takes an earlier one back.
+pub(super) fn reversal(draft: &mut Draft, order: Fault) -> Option<Fault> {
+    let Fault::Operator(_, wish) = order else { return None };
+    let back = match wish {
+        Wish::Standby(node) => Wish::Online(node),
+        Wish::Maintenance(true) => Wish::Maintenance(false),
+        Wish::Manage(group, false) => Wish::Manage(group, true),
+        Wish::MoveOf(group, _) => Wish::MoveOf(group, draft.plan.cluster.prefer(group)[0]),
+        _ => return None,
+    };
+    Some(Fault::Operator(node(draft), back))
+}
+
 /// A cut between two nodes that run groups. All others still reach both.
 fn parted_runners(draft: &mut Draft) -> Fault {
     let pair = draft.some(draft.plan.cluster.runners(), 2);

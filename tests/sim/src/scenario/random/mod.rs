@@ -27,7 +27,12 @@ pub(super) const RANDOM: Scenario = Scenario {
         let lasting =
             if draft.plan.wires.is_empty() { draft.rng.pick(&[0, 300, 300, 700]) } else { 0 };
         let booted = secs(3) + timing.deadtime * 3;
-        let mut at = if draft.rng.chance(100) { ms(300) } else { booted };
+        let mut at = if draft.rng.chance(100) {
+            ms(300)
+        } else {
+            booted + secs(draft.plan.cluster.volume.into())
+        };
+        let mut orders = Vec::new();
         for _ in 0..draft.rng.range(1, 7) {
             at += span(&mut draft.rng, &timing);
             let fault = draft.rng.pick(&kinds)(draft);
@@ -35,7 +40,10 @@ pub(super) const RANDOM: Scenario = Scenario {
                 Fault::Operator(by, Wish::Adopt(file)) => {
                     at = super::reload::reload(draft, at, file, by);
                 }
-                _ if fault.is_instant() => draft.fault(at, ms(0), fault),
+                _ if fault.is_instant() => {
+                    draft.fault(at, ms(0), fault);
+                    orders.push(fault);
+                }
                 _ if faults::may_last(&fault) && draft.rng.chance(lasting) => {
                     draft.fault(at, FOR_GOOD - at, fault);
                 }
@@ -50,6 +58,15 @@ pub(super) const RANDOM: Scenario = Scenario {
             at += span(&mut draft.rng, &timing);
             let fault = faults::last_blow(draft);
             draft.fault(at, FOR_GOOD - at, fault);
+        }
+        // Operators come back while the faults last.
+        if draft.rng.chance(500) {
+            for order in orders {
+                if let Some(reversal) = faults::reversal(draft, order) {
+                    at += span(&mut draft.rng, &timing);
+                    draft.fault(at, ms(0), reversal);
+                }
+            }
         }
         draft.plan.healed = booted;
         draft.plan.endures = (lasting > 0).then(|| longest_cycle(draft, &timing));
