@@ -45,7 +45,12 @@ pub fn judge(status: &mut Status) {
             .iter()
             .find(|group| group.members.iter().any(|member| member.name == volume.name));
         // A node asks for the proof that its replica is current only if it may start the group.
-        let waits = status.maintenance && volume.copy == crate::CopyState::Unsure;
+        let waits = status.maintenance
+            && volume.kind == crate::VolumeKind::Mirrored
+            && volume.copy == crate::CopyState::Unsure
+            && !volume.mounted
+            && !volume.diverged
+            && volume.problem.is_none();
         let advice = if waits { ". Try `kodo maintenance off` first" } else { "" };
         concerns.extend(
             volume.concern(own).map(|text| {

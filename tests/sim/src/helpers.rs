@@ -41,9 +41,13 @@ impl World {
                 self.group_starts(id, group);
             }
         }
-        if let Action::Bind(vip, _) = action {
-            // A group that resumes starts nothing else.
-            self.facts.starting.entry((vip.0.into(), id)).or_insert(now);
+        // A group that resumes starts nothing else.
+        if let Action::Bind(vip, _) = action
+            && let group = usize::from(vip.0)
+            && group < self.plan.cluster.group_count()
+            && !self.facts.starting.contains_key(&(group, id))
+        {
+            self.group_starts(id, group);
         }
         if matches!(action, Action::Mount(..)) {
             self.group_starts(id, 0);

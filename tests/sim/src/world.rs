@@ -251,6 +251,20 @@ impl World {
         self.queue.after(LOOK, Event::Look);
     }
 
+    /// Does what the manual advises for a refusal that lasts. Smaller clusters must end it by themselves.
+    fn reboot_refused(&mut self) {
+        let nodes = self.plan.cluster.nodes;
+        let lasts =
+            self.now() > self.facts.healed + self.machines[0].config.engine.timing.deadtime * 8;
+        if nodes > 3
+            && lasts
+            && let Some(id) = (0..nodes).find(|id| self.is_refused_after_pause(*id))
+        {
+            self.power_off(id, "refused as a duplicate");
+            self.power_on(id);
+        }
+    }
+
     fn look_for_convergence(&mut self) {
         let now = self.now();
         let placement = self.placement();
@@ -259,6 +273,7 @@ impl World {
         self.checks.converged(&mut self.facts);
         if !self.over {
             self.tidy();
+            self.reboot_refused();
             self.queue.after(LOOK, Event::Look);
         }
     }

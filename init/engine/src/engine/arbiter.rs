@@ -130,9 +130,12 @@ impl Engine {
         let cluster = self.electorate_without(NodeSet::EMPTY);
         let alive = self.mesh().with(self.config.me);
         // A half that has no common view yet needs the vote to form one.
-        let is_forming = self.views.half().len() > 1
-            && !(self.holds_any() && cluster.authority(side) == Authority::Asks);
-        let side = if is_forming { self.views.half() } else { side };
+        let half: NodeSet =
+            self.views.half().iter().filter(|node| self.config.votes[node.index()] > 0).collect();
+        let half = half.with(self.config.me);
+        let is_forming =
+            half.len() > 1 && !(self.holds_any() && cluster.authority(side) == Authority::Asks);
+        let side = if is_forming { half } else { side };
         let wants = self.hears_witness(now)
             && match self.views.role() {
                 MemberState::Member | MemberState::Observer if is_forming => true,

@@ -80,6 +80,8 @@ pub(crate) struct Copies {
     answered: Option<Now>,
     /// The wait for the answer is logged.
     told: bool,
+    /// The volume was mounted, and its unmount is not confirmed.
+    is_mounted: bool,
     /// The copy here must not be used, and that was logged.
     pub(super) old: bool,
 }
@@ -98,6 +100,7 @@ impl Copies {
             lent_by: 0,
             answered: None,
             told: false,
+            is_mounted: false,
             old: false,
         }
     }
@@ -357,6 +360,7 @@ impl Engine {
         if self.data(id).is_none() {
             return;
         }
+        self.watch_level(now, id);
         let old = self.is_copy_old(id);
         if core::mem::replace(&mut self.groups[id.index()].copies.old, old) != old {
             self.outbox.log(Event::CopyOld { group: id, yes: old });
@@ -391,6 +395,9 @@ impl Engine {
         });
         let group = &mut self.groups[id.index()];
         let copies = &mut group.copies;
+        let member = self.resources[resource.index()];
+        copies.is_mounted =
+            member == Member::Running || (copies.is_mounted && member != Member::Idle);
         if !copies.own.asks {
             (copies.answered, copies.told) = (None, false);
             return;
@@ -401,10 +408,7 @@ impl Engine {
             return self.schedule.set(Timer::Run, again);
         }
         if !group.claim.may_act() || !leased || copies.doubted {
-            let member = self.resources[resource.index()];
-            if member == Member::Running
-                || (is_overtaken && matches!(member, Member::Stopping { .. }))
-            {
+            if member == Member::Running || (is_overtaken && copies.is_mounted) {
                 self.outbox.reset(Fatal::VolumeFrozen, Some(resource));
             }
             return;

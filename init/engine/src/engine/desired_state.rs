@@ -7,6 +7,7 @@
 //! groups.
 
 use super::Engine;
+use crate::codec::Standing;
 use crate::config::{Affinity, Order};
 use crate::surface::{Cause, MemberState, Phase, Reason};
 use crate::types::{GroupId, NodeId, NodeSet, Now};
@@ -171,7 +172,7 @@ impl Engine {
                 _ => true,
             };
             // A group that is left alone never stops, so only its promoted instance waits for it.
-            let keeps_role = self.promotes(order.then, id) && !leaving && !self.is_parting(id);
+            let keeps_role = self.promotes(order.then, id) && !self.is_parting(id);
             (keeps_role || !self.is_pinned(order.then)) && members.iter().any(up)
         };
         self.config.orders.iter().filter(follows).any(runs)
@@ -179,7 +180,11 @@ impl Engine {
 
     /// The group runs on a node where the plan wants it. For a clone, one instance is enough.
     fn runs_as_planned(&self, id: GroupId) -> bool {
-        self.runs_on_one_of(self.wanted_on(id), id)
+        // The plan keeps a group that must not be touched on a node that shuts down.
+        let remains = |node: &NodeId| {
+            self.reported(*node).is_none_or(|reported| reported.standing != Standing::Leaving)
+        };
+        self.runs_on_one_of(self.wanted_on(id).iter().filter(remains).collect(), id)
     }
 
     fn wanted_on(&self, id: GroupId) -> NodeSet {

@@ -296,6 +296,9 @@ impl Engine {
     fn watch_clients(&mut self, now: Now) {
         if let Some(sent) = self.lease.ping {
             self.schedule.set(Timer::Detect, sent + self.config.timing.deadtime);
+            if self.lease.is_answered_for(now, self.config.timing.deadtime) {
+                self.detection.heard_unanswered_at = None;
+            }
             // Earlier reports may date from before a failure of the port.
             if now >= sent + limits::MISSED * self.config.timing.deadtime
                 && self.detection.flooded_at > Some(sent)

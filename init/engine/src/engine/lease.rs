@@ -65,6 +65,11 @@ impl Lease {
         self.until > at + lasts
     }
 
+    /// Whether pings have been answered without a gap for this long, and less than this long ago.
+    pub(super) fn is_answered_for(&self, now: Now, span: Now) -> bool {
+        self.ping.is_some_and(|sent| sent >= self.ping_since + span && now < sent + span)
+    }
+
     /// Records that a ping sent at `sent` was answered, the newest so far. A gap longer than
     /// `patience` begins a new run.
     pub(super) fn answered(&mut self, sent: Now, patience: Now) {

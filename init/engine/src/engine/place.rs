@@ -175,8 +175,10 @@ impl Engine {
             }
             let wish = self.registers.prefer(GroupId::from_index(n));
             let Some(wish) = wish else { continue };
-            if self.blocked_on(GroupId::from_index(n)).is_some() {
-                // The group never left, so the order stays open until it has.
+            let is_held_down = self.is_pinned(GroupId::from_index(n))
+                && line.is_some_and(|line| line.nodes.is_empty());
+            if is_held_down || self.blocked_on(GroupId::from_index(n)).is_some() {
+                // The group has not arrived, so the order stays open until it has.
                 self.groups[n].obeyed = 0;
             } else if line.is_some_and(|line| line.nodes.contains(wish.node)) {
                 self.groups[n].obeyed = wish.epoch;

@@ -24,6 +24,7 @@ impl Engine {
                 && self.may_have_current_copy(node, id)
                 && !self.is_banned_on(node, id)
                 && match self.is_pinned(id) {
+                    true if node == self.config.me => self.would_resume(id),
                     true => self.is_last_holder(node, id),
                     false => !self.registers.standby(node),
                 })
@@ -88,8 +89,24 @@ impl Engine {
         };
         self.others().filter(|rival| *rival != node).filter(is_apart).any(|rival| {
             let (own, theirs) = (self.prospects(node), self.prospects(rival));
+            // Heartbeats do not say whether a stopped group would resume, so it only breaks a tie.
+            let sure = !self.held_down();
+            let (own, theirs) = if own & sure == theirs & sure {
+                (own, theirs)
+            } else {
+                (own & sure, theirs & sure)
+            };
             own != theirs && own & theirs == own
         })
+    }
+
+    /// The groups that must not be touched and that no node holds, one bit each.
+    fn held_down(&self) -> u64 {
+        let is_held =
+            |id: GroupId| self.config.node_ids().any(|node| self.claim_of(node, id).may_act());
+        self.exclusive_groups()
+            .filter(|id| self.is_pinned(*id) && !is_held(*id))
+            .fold(0, |all, id| all | 1 << id.index())
     }
 
     /// The groups that clients would get from a view around this node.

@@ -143,7 +143,7 @@ impl World {
     }
 
     /// A machine that was paused takes a node that has rebooted meanwhile for a duplicate.
-    fn is_refused_after_pause(&self, id: usize) -> bool {
+    pub(crate) fn is_refused_after_pause(&self, id: usize) -> bool {
         self.machines[id]
             .node
             .as_ref()

@@ -37,6 +37,8 @@ pub(crate) struct Exclusive {
     pinged: Vec<Option<(At, At)>>,
     /// By group and machine: since when the VIP is bound.
     holds: Vec<Vec<Option<At>>>,
+    /// By group and machine: since when it has the role.
+    promoted: Vec<Vec<Option<At>>>,
     /// Whether a group may have two holders at present.
     several: bool,
     /// By group: whether it promotes an instance.
@@ -60,6 +62,7 @@ impl Exclusive {
             policy: plan.cluster.policy,
             pinged: vec![None; machines],
             holds: vec![vec![None; machines]; groups],
+            promoted: vec![vec![None; machines]; groups],
             several: false,
             all_reach_until: FOR_GOOD,
             promotable: (0..groups).map(|group| plan.cluster.promotable(group)).collect(),
@@ -154,6 +157,10 @@ impl Exclusive {
             return None;
         }
         for group in 0..self.holds.len() {
+            for (since, machine) in self.promoted[group].iter_mut().zip(machines) {
+                *since = (self.promotable[group] && machine.has_role(group))
+                    .then(|| since.unwrap_or(now));
+            }
             let guarded = self.bounds[0].is_guarded(group);
             let acts = |id: &usize| match guarded {
                 true => machines[*id].runs(group, now),
@@ -214,9 +221,10 @@ impl Exclusive {
     /// When one of two machines that hear each other again must have fallen silent: soon after it
     /// heard of the newer holder, if that one's takeover began before.
     fn yields_by(&self, since: At, group: usize, a: usize, b: usize) -> At {
-        let holds = &self.holds[group];
-        let (older, newer) = if holds[a] <= holds[b] { (a, b) } else { (b, a) };
-        let began_apart = holds[newer].is_some_and(|at| at <= since + UNDER_WAY);
+        // A role begins before its VIP is bound, and ends after its removal.
+        let began = |id: usize| self.holds[group][id].or(self.promoted[group][id]);
+        let (older, newer) = if began(a) <= began(b) { (a, b) } else { (b, a) };
+        let began_apart = began(newer).is_some_and(|at| at <= since + UNDER_WAY);
         if !began_apart {
             return since + YIELD;
         }

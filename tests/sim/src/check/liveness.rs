@@ -20,6 +20,9 @@ const REACHED: Duration = Duration::from_millis(1200);
 /// The same where the client's own LAN loses packets.
 const REACHED_ROUGH: Duration = Duration::from_secs(6);
 
+/// A BGP speaker that died is started again, and establishes its session.
+const REPEERED: Duration = Duration::from_secs(4);
+
 #[derive(Debug)]
 pub(crate) struct Liveness {
     healed: At,
@@ -112,7 +115,14 @@ impl Liveness {
             placed: None,
             served: None,
             reached: if plan.wires.is_empty() { REACHED } else { REACHED_ROUGH }
-                + plan.cluster.router.map_or(Duration::ZERO, |router| router.delay),
+                + plan.cluster.router.map_or(Duration::ZERO, |router| router.delay)
+                + if some(|fault| {
+                    matches!(fault, Fault::Mishap(_, crate::plan::Mishap::SpeakerDies))
+                }) {
+                    REPEERED
+                } else {
+                    Duration::ZERO
+                },
             promise: "5",
         }
     }

@@ -199,7 +199,8 @@ impl Checks {
         let (hearing, declared_dead) = (&self.hearing, self.declared_dead);
         let eye = Eye { machines, hearing, declared_dead };
         let found = self.takeover.bound(now, id, group, &eye);
-        self.found(now, found);
+        // A machine whose clock stood still trusts the heartbeats that waited for it.
+        self.found(now, found.filter(|_| !self.exclusive.excused(now, id)));
     }
 
     pub(crate) fn removed(&mut self, id: usize, group: usize) {

@@ -94,7 +94,7 @@ pub(crate) fn add(
     }
 }
 
-/// Warns of short times where a needless failover is expensive.
+/// Warns of a profile with shorter times than the default, where a needless failover is expensive.
 pub(crate) fn hiccups(
     sink: &mut Sink<'_>,
     general: &General,
@@ -102,7 +102,11 @@ pub(crate) fn hiccups(
     has_volumes: bool,
     has_roles: bool,
 ) {
-    let Some(profile) = &general.profile else {
+    let Some(profile) = general
+        .profile
+        .as_ref()
+        .filter(|profile| *profile.get_ref() != crate::cluster::Profile::Default)
+    else {
         return;
     };
     let fences =

@@ -12,12 +12,13 @@
 //! - the witness votes for this node, and has not voted for the partner since this node last held
 //!   the group, or had a right to promote.
 //!
-//! Older releases never report "level", so nothing is concluded about them.
+//! A node that has served since the partner's last report need not have received "level" itself.
+//! Older releases never report it, so only the witness proves anything about them.
 
 use super::{Engine, HOPEFUL, LEVEL, RELAYS_LEVEL, RIGHT, USABLE};
 use crate::codec::Acceptance;
 use crate::membership::Authority;
-use crate::surface::{CopyState, CopyStatus};
+use crate::surface::{CopyState, CopyStatus, Phase};
 use crate::types::{BootId, GroupId, NodeId, Now};
 use crate::witness::{Answer, Word};
 
@@ -28,6 +29,9 @@ pub(super) struct Level {
     was_synced: bool,
     /// It may have run degraded since.
     pub(super) may_be_ahead: bool,
+    /// The group ran here while the partner was dead, and the partner has not been heard since. So
+    /// this node has renewed no lease under which the partner could have gone ahead.
+    served_apart: bool,
     /// Since when it asks to run degraded.
     asked_at: Option<Now>,
     /// The partner's present incarnation may have heard, as a member, that this node is level.
@@ -89,17 +93,30 @@ impl Engine {
             .sum()
     }
 
+    /// Records whether the group runs here without the partner.
+    pub(super) fn watch_level(&mut self, now: Now, id: GroupId) {
+        let is_apart =
+            !self.fences() && self.partner(id).is_some_and(|partner| self.alive(partner).is_none());
+        let serves = self.groups[id.index()].phase == Phase::Running && self.holds_lease(now);
+        let level = &mut self.groups[id.index()].copies.level;
+        level.served_apart = is_apart && (serves || level.served_apart);
+    }
+
     /// Whether only the arbiter's part of the proof may be missing.
     pub(super) fn is_hopeful(&self, id: GroupId) -> bool {
         let copies = &self.groups[id.index()].copies;
         copies.level.was_synced
             && !copies.doubted
             && self.partner(id).is_some_and(|partner| {
-                self.has_reported(partner, id, LEVEL)
+                (self.has_reported(partner, id, LEVEL) || self.has_served_apart(id, partner))
                     && (!self.awaits_vote()
                         || copies.level.witnessed.is_some()
                         || self.is_heard(partner))
             })
+    }
+
+    fn has_served_apart(&self, id: GroupId, partner: NodeId) -> bool {
+        self.groups[id.index()].copies.level.served_apart && self.alive(partner).is_none()
     }
 
     /// Whether the proof holds.
@@ -150,6 +167,8 @@ impl Engine {
         };
         has(node, USABLE | RIGHT)
             || (has(node, HOPEFUL)
-                && self.replicas(id).all(|(other, _)| other == node || has(other, LEVEL)))
+                && self
+                    .replicas(id)
+                    .all(|(other, _)| other == node || node == self.config.me || has(other, LEVEL)))
     }
 }
