@@ -49,10 +49,8 @@ pub const PACKET: usize = 1514;
 pub const SERIAL: usize = 1300;
 /// Heartbeats waiting to be sent: one for each path. More means that the caller does not drain.
 pub const HEARTBEATS: usize = 8;
-/// Echo requests of one target whose exact time of sending is kept.
-pub const ECHOES: usize = 64;
-/// Rounds of [`ECHOES`] requests whose answers still count. Behind a flood, they may take many seconds.
-pub const ECHO_ROUNDS: usize = 32;
+/// Echo requests of one target whose time of sending is kept.
+pub const ECHOES: usize = 128;
 
 /// ARP or NDP probes of one search (RFC 5227, PROBE_NUM).
 pub const PROBES: u8 = 3;

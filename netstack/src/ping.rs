@@ -2,7 +2,7 @@
 //!
 //! An answer proves that the target was reachable when the request was *sent*, not when the answer
 //! arrived, so the time of sending is reported. An answer counts only if it comes from the target
-//! to the address that asked, with our mark and the sequence number of a pending request. The
+//! to the address that asked, with our mark and the sequence number of an earlier request. The
 //! engine decides whether the public network is reachable.
 
 use core::net::IpAddr;
@@ -25,8 +25,6 @@ pub(crate) struct Target {
     seq: u16,
     /// Pending requests, by the low bits of their sequence number.
     waiting: [Option<(u16, Now)>; limits::ECHOES],
-    /// When each of the last rounds through `waiting` began.
-    rounds: [Now; limits::ECHO_ROUNDS],
     due: Option<Now>,
     /// Until when requests may have a longer interval, and that interval.
     calm: (Now, Now),
@@ -48,7 +46,6 @@ impl Target {
             mark,
             seq: 0,
             waiting: [None; limits::ECHOES],
-            rounds: [Now::ZERO; limits::ECHO_ROUNDS],
             due: None,
             calm: (Now::ZERO, config.interval),
             was_calm: false,
@@ -130,15 +127,14 @@ impl Target {
         self.answered = self.answered.max(Some(sent));
     }
 
-    /// When a pending request was sent. For an old one, a slightly earlier time.
+    /// When a pending request was sent. Behind a flood, an answer may come after its request is
+    /// forgotten. It is then dated to the boot, so it extends no lease.
     fn take_request(&mut self, seq: u16) -> Option<Now> {
-        let remembered = limits::ECHOES..limits::ECHOES * (limits::ECHO_ROUNDS - 1);
-        match remembered.contains(&usize::from(self.seq.wrapping_sub(seq))) {
-            true => Some(self.rounds[round(seq)]),
-            false => self.waiting[slot(seq)]
-                .take_if(|(pending, _)| *pending == seq)
-                .map(|(_, sent)| sent),
+        let behind = self.seq.wrapping_sub(seq).cast_signed();
+        if usize::try_from(behind).ok()? >= limits::ECHOES {
+            return Some(Now::ZERO);
         }
+        self.waiting[slot(seq)].take_if(|(pending, _)| *pending == seq).map(|(_, sent)| sent)
     }
 
     /// The next frame to send, if any.
@@ -159,17 +155,10 @@ impl Target {
     fn send(&mut self, now: Now) {
         self.seq = self.seq.wrapping_add(1);
         self.waiting[slot(self.seq)] = Some((self.seq, now));
-        if slot(self.seq) == 0 {
-            self.rounds[round(self.seq)] = now;
-        }
         self.echo = Some(self.seq);
     }
 }
 
 fn slot(seq: u16) -> usize {
     usize::from(seq) % limits::ECHOES
-}
-
-fn round(seq: u16) -> usize {
-    usize::from(seq) / limits::ECHOES % limits::ECHO_ROUNDS
 }

@@ -106,7 +106,7 @@ fn a_ping_lost_on_the_way_is_not_answered_by_the_next_one() {
 }
 
 #[test]
-fn answer_that_is_twenty_seconds_late_counts_and_is_never_dated_too_recently() {
+fn answer_that_is_twenty_seconds_late_is_reported_and_dated_to_the_boot() {
     let mut lan = Lan::new();
     let host = lan.host(1, &["192.168.0.1/24"]);
     let node = lan.node(18, config(&["192.168.0.18/24"], &[], &[], &["192.168.0.1"]));
@@ -119,8 +119,7 @@ fn answer_that_is_twenty_seconds_late_counts_and_is_never_dated_too_recently() {
     correct(&mut late);
     lan.deliver(node, &late);
     lan.settle();
-    let [first, second] = lan.answers(node)[..] else { panic!("the answer does not count") };
-    assert!((first + ms(3_600)..=first + ms(10_000)).contains(&second), "{second:?}");
+    assert_eq!(lan.answers(node), [ms(10_000), ms(0)]);
 }
 
 #[test]

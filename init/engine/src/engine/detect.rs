@@ -27,6 +27,8 @@ pub(super) struct Detection {
     pub(super) wellness: Wellness,
     /// When a flood was last reported.
     pub(super) flooded_at: Option<Now>,
+    /// When the last answer to a ping arrived, however late.
+    pub(super) answered_at: Now,
     /// When other nodes last received this one on the public paths, long after its last answered ping.
     heard_unanswered_at: Option<Now>,
     pub(super) pauses: Unhashed<Pauses>,
@@ -72,6 +74,7 @@ impl Detection {
             pauses: Unhashed::default(),
             wellness: Wellness::default(),
             flooded_at: None,
+            answered_at: Now::ZERO,
             heard_unanswered_at: None,
             shown: Unhashed([[PathState::Down; limits::PATHS]; limits::NODES]),
             doubted: Unhashed([[None; limits::PATHS]; limits::NODES]),
@@ -248,16 +251,17 @@ impl Engine {
         // A flood also takes many heartbeats, so one sign that the port sends is enough for long.
         let sends =
             self.detection.heard_unanswered_at.is_some_and(|at| now < at + limits::FLOODED_SILENCE);
-        let answered = self.ping_age(now).is_some_and(|age| {
-            age < silence || (is_flooded && age < limits::FLOODED_SILENCE && sends)
-        });
+        let answered = self
+            .ping_age(now)
+            .is_some_and(|age| age < silence || (is_flooded && self.misses_pings(now) && sends));
         carrier && self.peered && (answered || !self.config.pings)
     }
 
     /// Whether answers to pings are overdue, and [`Engine::handle_flood`] could excuse that.
     pub fn misses_pings(&self, now: Now) -> bool {
         self.ping_age(now).is_some_and(|age| {
-            (self.config.timing.deadtime..limits::FLOODED_SILENCE).contains(&age)
+            age >= self.config.timing.deadtime
+                && now < self.detection.answered_at + limits::FLOODED_SILENCE
         })
     }
 

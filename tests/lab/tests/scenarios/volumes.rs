@@ -73,6 +73,7 @@ fn node_that_was_replaced_in_a_stall_resets_at_once_and_loses_no_record() {
     let (story, active, heir) = pair(&[]);
     let (first, before) = (story.port(&active), story.now());
     let mut kept = story.writes(&active, 0..20);
+    story.simulate_cut_off(&active);
     std::thread::scope(|scope| {
         let writer = scope.spawn(|| write(first, 20..u32::MAX));
         story.lab.stall(&active).expect("a node");
@@ -94,7 +95,8 @@ fn node_that_was_replaced_in_a_stall_resets_at_once_and_loses_no_record() {
 #[test]
 #[ignore = "long"]
 fn records_survive_beside_release_0_4() {
-    let old = kodo_tests_lab::released("6b95e5ba", cluster(&[]));
+    // The old release is built in a directory of its own.
+    let old = kodo_tests_lab::released("6b95e5ba", cluster(&[("../records", "../../../records")]));
     let story = Story::beside(cluster(&[]), &old, MEMORY_MB);
     let mut kept = BTreeSet::new();
     for base in [0, 2_000_000] {
