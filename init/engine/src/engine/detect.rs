@@ -27,8 +27,9 @@ pub(super) struct Detection {
     pub(super) wellness: Wellness,
     /// When a flood was last reported.
     pub(super) flooded_at: Option<Now>,
-    /// When the last answer to a ping arrived, however late.
-    pub(super) answered_at: Now,
+    /// The last sign that missing pings are only crowded out: an answer, however late, or a heartbeat
+    /// after a gap on a public path. A port that has only lost its gateway has neither.
+    pub(super) trickled_at: Now,
     /// When other nodes last received this one on the public paths, long after its last answered ping.
     heard_unanswered_at: Option<Now>,
     pub(super) pauses: Unhashed<Pauses>,
@@ -74,7 +75,7 @@ impl Detection {
             pauses: Unhashed::default(),
             wellness: Wellness::default(),
             flooded_at: None,
-            answered_at: Now::ZERO,
+            trickled_at: Now::ZERO,
             heard_unanswered_at: None,
             shown: Unhashed([[PathState::Down; limits::PATHS]; limits::NODES]),
             doubted: Unhashed([[None; limits::PATHS]; limits::NODES]),
@@ -261,7 +262,7 @@ impl Engine {
     pub fn misses_pings(&self, now: Now) -> bool {
         self.ping_age(now).is_some_and(|age| {
             age >= self.config.timing.deadtime
-                && now < self.detection.answered_at + limits::FLOODED_SILENCE
+                && now < self.detection.trickled_at + limits::FLOODED_SILENCE
         })
     }
 

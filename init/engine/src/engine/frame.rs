@@ -129,7 +129,14 @@ impl Engine {
         let punctual = |path: PathId| self.config.paths[path.index()].keepalive * 5 / 4;
         let is_punctual =
             self.detection.peers[sender.index()].paths(now, punctual) & 1 << path.0 != 0;
+        let was_heard = self.is_heard_on(now, sender, path);
         let standpoint = self.detection.peers[sender.index()].hear(&arrival);
+        if !was_heard
+            && self.config.paths[path.index()].public
+            && self.is_heard_on(now, sender, path)
+        {
+            self.detection.trickled_at = now;
+        }
         match standpoint {
             Standpoint::News
             | Standpoint::First
@@ -162,6 +169,11 @@ impl Engine {
                 Err(Reject::Twin)
             }
         }
+    }
+
+    fn is_heard_on(&self, now: Now, node: NodeId, path: PathId) -> bool {
+        let at = self.incarnation(node).and_then(|incarnation| incarnation.heard_at[path.index()]);
+        at.is_some_and(|at| now - at < self.window(path))
     }
 
     /// Whether the machines that wait to join, the successors of dead nodes included, could decide

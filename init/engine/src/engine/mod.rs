@@ -215,7 +215,7 @@ impl Engine {
     /// Takes the answer of a ping group's member to a request that was sent at `sent`.
     pub fn handle_ping(&mut self, now: Now, sent: Now) {
         self.enter(now);
-        self.detection.answered_at = now;
+        self.detection.trickled_at = now;
         if sent <= now && self.lease.ping.is_none_or(|newest| sent > newest) {
             let patience = self.ping_patience();
             self.lease.answered(sent, patience);

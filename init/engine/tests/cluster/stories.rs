@@ -342,6 +342,26 @@ fn a_lost_gateway_moves_the_group_and_a_dead_one_does_not() {
 }
 
 #[test]
+fn flood_excuses_all_pings_only_while_some_heartbeats_are_lost_and_some_arrive() {
+    for (lost_of_2000_ms, holder) in [(0, B), (1_800, A), (2_000, B)] {
+        let mut world = World::running(|config| config.pings = true);
+        world.machines[A].gateway = false;
+        world.set_wire(move |passage| {
+            let is_lost = (passage.to, passage.path) == (A, LAN)
+                && passage.now.as_millis() % 2_000 < lost_of_2000_ms;
+            if is_lost { Vec::new() } else { vec![ms(1)] }
+        });
+        let since = world.now;
+        for _ in 0..300 {
+            world.flood(A);
+            world.run(ms(250));
+        }
+        assert!(world.serves(holder), "{lost_of_2000_ms}");
+        assert_eq!(world.changes_since(since) == 0, holder == A);
+    }
+}
+
+#[test]
 fn flapping_nic() {
     let mut world = World::running(|_| {});
     let since = world.now;

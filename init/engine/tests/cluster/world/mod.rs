@@ -490,6 +490,10 @@ impl World {
         self.input(n, |engine, now| engine.handle_gate(now, works));
     }
 
+    pub(crate) fn flood(&mut self, n: usize) {
+        self.input(n, Engine::handle_flood);
+    }
+
     pub(crate) fn health(&mut self, n: usize, health: Health) {
         self.input(n, |engine, now| engine.handle_health(now, health));
     }
