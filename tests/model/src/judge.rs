@@ -238,14 +238,7 @@ impl Judge {
     }
 
     /// A node begins a tenure. It acts only when the first members have started.
-    pub(crate) fn claims(&mut self, n: usize, epoch: u64) {
-        if epoch <= self.records[n].known {
-            self.breaks(Broken::EpochFell);
-        }
-    }
-
-    /// A node begins to act.
-    pub(crate) fn begins(
+    pub(crate) fn claims(
         &mut self,
         n: usize,
         nodes: &[Node],
@@ -254,6 +247,9 @@ impl Judge {
         members: &[usize],
         setting: &Setting,
     ) {
+        if epoch <= self.records[n].known {
+            self.breaks(Broken::EpochFell);
+        }
         let (wait, accept) = (setting.wait(), setting.policy == Policy::Accept);
         for other in (0..nodes.len()).filter(|other| *other != n) {
             let Tenure::Open { life } = self.records[other].tenure else {
@@ -281,8 +277,12 @@ impl Judge {
                 self.records[other].tenure = Tenure::Over;
             }
         }
+    }
+
+    /// A node begins to act.
+    pub(crate) fn begins(&mut self, n: usize, life: u8, epoch: u64) {
         let record = &mut self.records[n];
-        record.tenure = Tenure::Open { life: nodes[n].lives };
+        record.tenure = Tenure::Open { life };
         (record.epoch, record.known, record.stops_by) = (epoch, record.known.max(epoch), None);
     }
 

@@ -372,17 +372,9 @@ impl World<'_> {
     /// Starts the resource. It acts at once, which is the worst case for another owner.
     fn start(&mut self, n: usize, resource: ResourceId) {
         assert_eq!(resource, HELD, "the address");
-        let (epoch, members) = {
-            let engine = self.engine(n);
-            let members: Vec<usize> = engine
-                .view()
-                .map(|view| view.members.iter().map(NodeId::index).collect())
-                .unwrap_or_default();
-            (engine.claim(GROUP).tenure, members)
-        };
+        let epoch = self.engine(n).claim(GROUP).tenure;
         self.state.nodes[n].acts = true;
-        let State { judge, nodes, now, .. } = &mut self.state;
-        judge.begins(n, nodes, *now, epoch, &members, self.setting);
+        self.state.judge.begins(n, self.state.nodes[n].lives, epoch);
         self.report(n, HOP, Outcome::Started);
     }
 
@@ -424,13 +416,17 @@ impl World<'_> {
     }
 
     fn note(&mut self, n: usize, event: &Event) {
-        let judge = &mut self.state.judge;
         if let Event::Takeover { epoch, .. }
         | Event::Starting { epoch, .. }
         | Event::Resumed { epoch, .. } = event
         {
-            judge.claims(n, *epoch);
+            let view = self.engine(n).view();
+            let members =
+                Vec::from_iter(view.iter().flat_map(|view| view.members.iter().map(NodeId::index)));
+            let State { judge, nodes, now, .. } = &mut self.state;
+            judge.claims(n, nodes, *now, *epoch, &members, self.setting);
         }
+        let judge = &mut self.state.judge;
         match event {
             Event::Takeover { .. } => judge.mark(Mark::Takeover),
             Event::LeaseEnded { .. } => judge.mark(Mark::LeaseEnded),

@@ -231,8 +231,8 @@ fn unpaced_flood_that_fills_the_table_moves_nothing() {
         story.says("node1", "entries of the connection table", before, LONG);
         story.watch(Duration::from_secs(30));
         drop(flood);
-// QEMU has queued minutes of the flood, and requests wait behind it.
-story.status("node1", "a full table", 2 * LONG, |status| {
+        // QEMU has queued minutes of the flood, and requests wait behind it.
+        story.status("node1", "a full table", 2 * LONG, |status| {
             let table =
                 status["limits"].as_array()?.iter().find(|limit| limit["kind"] == "ipvs-table")?;
             (table["used"].as_u64()? >= table["limit"].as_u64()?).then(|| println!("{table}"))
