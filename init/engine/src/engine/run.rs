@@ -84,7 +84,7 @@ impl Engine {
                         && theirs.hold == Hold::Holding
                         && ours.over != Some((theirs.tenure, peer)) =>
                 {
-                    self.give_way(now, id)
+                    self.give_way(now, id);
                 }
                 Verdict::Peace => {}
                 Verdict::Superseded => {
