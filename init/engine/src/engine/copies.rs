@@ -389,7 +389,7 @@ impl Engine {
         // An incarnation that leaves in order starts nothing any more, so its right does not matter.
         let partner = self.partner(id).and_then(|partner| self.incarnation(partner));
         let left = partner.is_some_and(|peer| peer.reported.standing == Standing::Leaving);
-        // Otherwise the replicas may reconnect, and the unmount goes on.
+        // Until the partner runs the group, the replicas may reconnect and let the unmount finish.
         let is_overtaken = self.partner(id).is_some_and(|partner| {
             self.is_last_holder(partner, id) && self.phase_on(partner, id) == Phase::Running
         });

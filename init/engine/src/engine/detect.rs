@@ -249,7 +249,7 @@ impl Engine {
         let carrier = self.public().all(|path| self.detection.carriers[path.index()].up);
         let silence = limits::PING_SILENCE * self.config.timing.deadtime;
         let is_flooded = self.detection.flooded_at.is_some_and(|at| now < at + silence);
-        // A flood also takes many heartbeats, so one sign that the port sends is enough for long.
+        // A flood also drops heartbeats, so an older proof that the port sends still counts.
         let sends =
             self.detection.heard_unanswered_at.is_some_and(|at| now < at + limits::FLOODED_SILENCE);
         let answered = self

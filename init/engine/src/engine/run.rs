@@ -78,7 +78,7 @@ impl Engine {
             };
             let ours = self.groups[id.index()].claim;
             match claims::judge(&ours, self.config.me, &theirs, peer) {
-                // An orderly stop may take long.
+                // Another node holds the group already, so there is no time for an orderly stop.
                 Verdict::Peace
                     if self.groups[id.index()].phase == Phase::Stopping
                         && theirs.hold == Hold::Holding

@@ -1,8 +1,7 @@
 //! The engine's status: plain getters, which change nothing.
 
 use super::Engine;
-use crate::claims::Claim;
-use crate::claims::Hold;
+use crate::claims::{Claim, Hold};
 use crate::config::Config;
 use crate::counters::Counters;
 use crate::group::BanCause;
