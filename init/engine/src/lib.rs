@@ -21,6 +21,7 @@ pub mod codec;
 pub mod config;
 pub mod counters;
 mod engine;
+mod flood;
 mod group;
 mod level;
 pub mod limits;

@@ -171,9 +171,10 @@ impl Engine {
                 Phase::Blocked => !leaving,
                 _ => true,
             };
-            // A group that is left alone never stops, so only its promoted instance waits for it.
+            // A group that is left alone stops only at shutdown. Until then, only its promoted instance waits.
             let keeps_role = self.promotes(order.then, id) && !self.is_parting(id);
-            (keeps_role || !self.is_pinned(order.then)) && members.iter().any(up)
+            let waits = keeps_role || !self.is_pinned(order.then);
+            members.iter().any(|node| up(node) && (waits || (leaving && node == me)))
         };
         self.config.orders.iter().filter(follows).any(runs)
     }

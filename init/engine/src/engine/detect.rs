@@ -7,6 +7,7 @@ use super::Engine;
 use super::health::Wellness;
 use super::outbox::Queued;
 use crate::codec::{Acceptance, Standing};
+use crate::flood::Flood;
 use crate::limits;
 use crate::pauses::Pauses;
 use crate::peer::Peer;
@@ -25,13 +26,7 @@ pub(super) struct Detection {
     pub(super) exits: [Exits; limits::NODES],
     pub(super) twin: Twin,
     pub(super) wellness: Wellness,
-    /// When a flood was last reported.
-    pub(super) flooded_at: Option<Now>,
-    /// The last sign that missing pings are only crowded out: an answer, however late, or a heartbeat
-    /// after a gap on a public path. A port that has only lost its gateway has neither.
-    pub(super) trickled_at: Now,
-    /// When other nodes last received this one on the public paths, long after its last answered ping.
-    heard_unanswered_at: Option<Now>,
+    pub(super) flood: Flood,
     pub(super) pauses: Unhashed<Pauses>,
     /// State of each path towards each peer, as last logged.
     pub(super) shown: Unhashed<[[PathState; limits::PATHS]; limits::NODES]>,
@@ -74,9 +69,7 @@ impl Detection {
             twin: Twin::default(),
             pauses: Unhashed::default(),
             wellness: Wellness::default(),
-            flooded_at: None,
-            trickled_at: Now::ZERO,
-            heard_unanswered_at: None,
+            flood: Flood::default(),
             shown: Unhashed([[PathState::Down; limits::PATHS]; limits::NODES]),
             doubted: Unhashed([[None; limits::PATHS]; limits::NODES]),
         }
@@ -195,6 +188,11 @@ impl Engine {
         now >= until
     }
 
+    pub(super) fn is_heard_on(&self, now: Now, node: NodeId, path: PathId) -> bool {
+        let at = self.incarnation(node).and_then(|incarnation| incarnation.heard_at[path.index()]);
+        at.is_some_and(|at| now - at < self.window(path))
+    }
+
     /// A path's state towards a peer, from the reports of both ends.
     fn sense(&self, now: Now, peer: NodeId, path: PathId) -> PathState {
         let Some(incarnation) = &self.detection.peers[peer.index()].incarnation else {
@@ -204,12 +202,11 @@ impl Engine {
             return PathState::Down;
         }
         let heard_at = incarnation.heard_at[path.index()];
-        let lately = heard_at.is_some_and(|at| now - at < self.window(path));
         // A slow path's last frame does not count if a faster path has fallen silent since.
         let spoke = now - incarnation.fresh_at < self.window(incarnation.fresh_on);
         let since =
             heard_at.is_some_and(|at| at >= incarnation.fresh_at + self.config.timing.keepalive);
-        let hears = lately && (spoke || since);
+        let hears = self.is_heard_on(now, peer, path) && (spoke || since);
         let heard = spoke && incarnation.reported.paths & (1 << path.0) != 0;
         match (hears, heard) {
             (true, true) => PathState::Up,
@@ -248,21 +245,15 @@ impl Engine {
     pub(super) fn reaches_clients(&self, now: Now) -> bool {
         let carrier = self.public().all(|path| self.detection.carriers[path.index()].up);
         let silence = limits::PING_SILENCE * self.config.timing.deadtime;
-        let is_flooded = self.detection.flooded_at.is_some_and(|at| now < at + silence);
-        // A flood also drops heartbeats, so an older proof that the port sends still counts.
-        let sends =
-            self.detection.heard_unanswered_at.is_some_and(|at| now < at + limits::FLOODED_SILENCE);
-        let answered = self
-            .ping_age(now)
-            .is_some_and(|age| age < silence || (is_flooded && self.misses_pings(now) && sends));
+        let is_excused = self.detection.flood.excuses(now, silence);
+        let answered = self.ping_age(now).is_some_and(|age| age < silence || is_excused);
         carrier && self.peered && (answered || !self.config.pings)
     }
 
     /// Whether answers to pings are overdue, and [`Engine::handle_flood`] could excuse that.
     pub fn misses_pings(&self, now: Now) -> bool {
         self.ping_age(now).is_some_and(|age| {
-            age >= self.config.timing.deadtime
-                && now < self.detection.trickled_at + limits::FLOODED_SILENCE
+            age >= self.config.timing.deadtime && self.detection.flood.trickles(now)
         })
     }
 
@@ -302,14 +293,13 @@ impl Engine {
         if let Some(sent) = self.lease.ping {
             self.schedule.set(Timer::Detect, sent + self.config.timing.deadtime);
             if self.lease.is_answered_for(now, self.config.timing.deadtime) {
-                self.detection.heard_unanswered_at = None;
+                self.detection.flood.end();
             }
             // Earlier reports may date from before a failure of the port.
             if now >= sent + limits::MISSED * self.config.timing.deadtime
-                && self.detection.flooded_at > Some(sent)
                 && self.is_heard_in_public()
             {
-                self.detection.heard_unanswered_at = Some(now);
+                self.detection.flood.confirm_sending(now, sent);
             }
         }
         let me = self.config.me;

@@ -129,13 +129,11 @@ impl Engine {
         let punctual = |path: PathId| self.config.paths[path.index()].keepalive * 5 / 4;
         let is_punctual =
             self.detection.peers[sender.index()].paths(now, punctual) & 1 << path.0 != 0;
-        let was_heard = self.is_heard_on(now, sender, path);
+        let was_silent = self.config.paths[path.index()].public
+            && !self.others().any(|peer| self.is_heard_on(now, peer, path));
         let standpoint = self.detection.peers[sender.index()].hear(&arrival);
-        if !was_heard
-            && self.config.paths[path.index()].public
-            && self.is_heard_on(now, sender, path)
-        {
-            self.detection.trickled_at = now;
+        if was_silent && self.is_heard_on(now, sender, path) {
+            self.detection.flood.handle_gap(now);
         }
         match standpoint {
             Standpoint::News
@@ -169,11 +167,6 @@ impl Engine {
                 Err(Reject::Twin)
             }
         }
-    }
-
-    fn is_heard_on(&self, now: Now, node: NodeId, path: PathId) -> bool {
-        let at = self.incarnation(node).and_then(|incarnation| incarnation.heard_at[path.index()]);
-        at.is_some_and(|at| now - at < self.window(path))
     }
 
     /// Whether the machines that wait to join, the successors of dead nodes included, could decide

@@ -215,7 +215,7 @@ impl Engine {
     /// Takes the answer of a ping group's member to a request that was sent at `sent`.
     pub fn handle_ping(&mut self, now: Now, sent: Now) {
         self.enter(now);
-        self.detection.trickled_at = now;
+        self.detection.flood.handle_answer(now);
         if sent <= now && self.lease.ping.is_none_or(|newest| sent > newest) {
             let patience = self.ping_patience();
             self.lease.answered(sent, patience);
@@ -226,7 +226,7 @@ impl Engine {
     /// Takes the news that a port receives so many frames that answers to pings may be lost.
     pub fn handle_flood(&mut self, now: Now) {
         self.enter(now);
-        self.detection.flooded_at = Some(now);
+        self.detection.flood.report(now);
         self.decide(now);
     }
 

@@ -362,6 +362,25 @@ fn flood_excuses_all_pings_only_while_some_heartbeats_are_lost_and_some_arrive()
 }
 
 #[test]
+fn lost_heartbeats_bring_no_group_back_to_a_busy_node_without_a_gateway() {
+    let mut world = World::running(|config| config.pings = true);
+    world.machines[A].gateway = false;
+    let gaps_from = world.now + ms(40_000);
+    world.set_wire(move |passage| {
+        let is_lost = (passage.to, passage.path) == (A, LAN)
+            && passage.now > gaps_from
+            && passage.now.as_millis() % 20_000 < 1_000;
+        if is_lost { Vec::new() } else { vec![ms(1)] }
+    });
+    for _ in 0..400 {
+        world.flood(A);
+        world.run(ms(250));
+    }
+    assert!(world.serves(B));
+    assert_eq!(world.changes_since(gaps_from), 0);
+}
+
+#[test]
 fn flapping_nic() {
     let mut world = World::running(|_| {});
     let since = world.now;
