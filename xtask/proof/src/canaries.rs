@@ -160,6 +160,8 @@ fn hunt(home: &Path, tree: &Path, canary: &Canary, hunter: Hunter, jobs: usize) 
         .args(["--profile", "proof", "--"])
         .args(args)
         .env("CARGO_TARGET_DIR", home.join("build"))
+        // Linking would take longer than the search.
+        .env("CARGO_PROFILE_PROOF_LTO", "false")
         .current_dir(tree)
         .stderr(Stdio::inherit())
         .output()?;
