@@ -21,8 +21,9 @@ pub fn released(commit: &str, cluster: Cluster) -> PathBuf {
     let tree = workspace().join("target/lab").join(commit);
     // The oldest releases do not know these keys, and they do not change the file's hash.
     let text = text(cluster).replace("tls = \"off\"", "").replace("\nsuite =", "\n# suite =");
-    let out = tree.join(format!(
-        "target/{:016x}",
+    // Beside the other clusters, so that relative paths name the same files.
+    let out = tree.with_file_name(format!(
+        "{commit}-{:016x}",
         BuildHasherDefault::<DefaultHasher>::new().hash_one(&text)
     ));
     let (boot, file) = (out.join("boot.json"), out.join("cluster.toml"));

@@ -114,23 +114,28 @@ impl Story {
     /// Starts a pair whose second node has a different image.
     pub fn mixed(first: Variant, second: Variant) -> Story {
         let second = PAIR.with(second);
-        let (mut story, last) = Story::joined(PAIR.with(first), read(second));
+        let (mut story, last) = Story::joined(PAIR.with(first), read(second), Options::default());
         story.files.push((last, cluster_file(second)));
         story
     }
 
     /// Starts a pair whose second node is from another `boot.json`.
-    pub fn beside(other: &Path) -> Story {
-        Story::joined(PAIR, Boot::read(other).expect("a boot.json")).0
+    pub fn beside(cluster: Cluster, other: &Path, memory_mb: u32) -> Story {
+        Story::joined(
+            cluster,
+            Boot::read(other).expect("a boot.json"),
+            Options { memory_mb, service_ports: cluster.ports.to_vec(), ..Options::default() },
+        )
+        .0
     }
 
     /// Replaces a cluster's last node by that of another cluster. Returns the node's name too.
-    fn joined(cluster: Cluster, mut other: Boot) -> (Story, String) {
+    fn joined(cluster: Cluster, mut other: Boot, options: Options) -> (Story, String) {
         let mut boot = read(cluster);
         let last = boot.nodes.keys().next_back().expect("nodes").clone();
         let changed = other.nodes.remove(&last).expect("the same nodes");
         boot.nodes.insert(last.clone(), changed);
-        let story = Story::with(cluster, boot, Options::default());
+        let story = Story::with(cluster, boot, options);
         story.lab.power_on_all().expect("power");
         (story, last)
     }

@@ -35,6 +35,7 @@ const TOO_LONG: &[&str] = &[
     "suites::",
     "tables::",
     "tutorial::",
+    "volumes::records_survive_beside",
 ];
 
 /// Modules of scenarios, each with parts of the paths whose code it runs. A path that contains the

@@ -141,6 +141,19 @@ fn maintenance_touches_nothing_and_judges_nothing() {
 }
 
 #[test]
+fn shutdown_in_maintenance_keeps_the_order() {
+    let mut world = three(|config| order(config, true));
+    world.command(A, Command::Move(DB, NodeId(0), false)).expect("taken");
+    world.until("both run on node1", ms(3000), |w| runs(w, A, BASE) && w.serves(A));
+    world.command(A, Command::Maintenance(true)).expect("taken");
+    world.run(ms(500));
+    world.machines[A].manners[WEB.index()].stop = ms(200);
+    world.command(A, Command::Leave).expect("taken");
+    never(&mut world, ms(2000), |w| runs(w, A, WEB) && !runs(w, A, BASE));
+    assert!(!runs(&world, A, BASE));
+}
+
+#[test]
 fn maintenance_never_keeps_two_owners() {
     let mut world = three(|_| ());
     world.command(A, Command::Maintenance(true)).expect("taken");

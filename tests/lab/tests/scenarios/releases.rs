@@ -127,7 +127,8 @@ fn a_pair_goes_from_the_first_release_with_slots_to_this_one_and_back() {
 #[test]
 #[ignore = "long"]
 fn each_release_takes_over_from_the_other() {
-    let story = Story::beside(&released(FIRST, PAIR));
+    let story =
+        Story::beside(PAIR, &released(FIRST, PAIR), kodo_qemu::Options::default().memory_mb);
     story.settled();
     for _ in story.nodes() {
         let (active, standby) = story.roles(TAKEOVER);

@@ -90,6 +90,38 @@ fn node_that_was_replaced_in_a_stall_resets_at_once_and_loses_no_record() {
     story.measured();
 }
 
+/// 0.4.0 does not report whether its replica is level. With each release as the standby, an old replica
+/// stays unused, and a current one takes over.
+#[test]
+#[ignore = "long"]
+fn records_survive_beside_release_0_4() {
+    let old = kodo_tests_lab::released("6b95e5ba", cluster(&[]));
+    let story = Story::beside(cluster(&[]), &old, MEMORY_MB);
+    let mut kept = BTreeSet::new();
+    for base in [0, 2_000_000] {
+        story.settled();
+        let (active, heir) = story.roles(SOON);
+        let port = story.port(&active);
+        story.isolate(&heir);
+        story.volume(&active, "alone", |volume| volume["copy"] == "alone");
+        kept.extend(story.writes(&active, base..base + 10));
+        story.lab.power_off(&active).expect("power");
+        story.lab.heal_all();
+        holds_back(&story, &heir);
+        story.lab.power_on(&active).expect("power");
+        story.settled();
+        kept.extend(std::thread::scope(|scope| {
+            let writer = scope.spawn(|| write(port, base + 10..u32::MAX));
+            story.lab.power_off(&active).expect("power");
+            writer.join().expect("the client")
+        }));
+        story.served_by(&heir, SOON);
+        assert!(story.records(&heir).is_superset(&kept));
+        story.lab.power_on(&active).expect("power");
+    }
+    story.measured();
+}
+
 /// The active node goes on alone and dies. The other one has old data, and serves only when an
 /// operator vouches for it. When the first one is back, the operator chooses between the two.
 #[test]
