@@ -32,13 +32,21 @@ impl Engine {
             return;
         };
         let me = self.config.me;
-        let gone_on = self.fellows().iter().any(|node| {
+        // A third node's view also shows that a silent member has gone on.
+        let has_silent_member = |theirs: View| {
+            theirs.members.both(self.fellows()).iter().any(|node| self.alive(node).is_none())
+        };
+        let gone_on = self.others().any(|node| {
             // The deaf node of a pair is about to count as dead. Its view must not stop this node.
             let reported = self
                 .reported(node)
                 .filter(|reported| self.node_count() > 2 || reported.mesh.contains(me));
             let theirs = reported.and_then(|reported| reported.view);
-            theirs.is_some_and(|theirs| theirs.epoch > view.epoch && !theirs.members.contains(me))
+            theirs.is_some_and(|theirs| {
+                theirs.epoch > view.epoch
+                    && !theirs.members.contains(me)
+                    && (view.members.contains(node) || has_silent_member(theirs))
+            })
         });
         let Some(since) = self.views.note_left_out(now, gone_on) else {
             return;

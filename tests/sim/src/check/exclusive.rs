@@ -48,6 +48,8 @@ pub(crate) struct Exclusive {
     named: Vec<Vec<Vec<Option<At>>>>,
     /// Until when a machine that was paused may still answer.
     grace: Vec<At>,
+    /// By machine: those that have booted since its last pause began. It may refuse them as duplicates.
+    missed_boots: Vec<Vec<usize>>,
     /// Until when the cables let all machines reach the ping group.
     all_reach_until: At,
     /// Until when a machine whose PID 1 did not run may still have a role.
@@ -68,6 +70,7 @@ impl Exclusive {
             promotable: (0..groups).map(|group| plan.cluster.promotable(group)).collect(),
             named: vec![vec![vec![None; machines]; machines]; groups],
             grace: vec![Duration::ZERO; machines],
+            missed_boots: vec![Vec::new(); machines],
             demotes_by: vec![Duration::ZERO; machines],
         }
     }
@@ -75,6 +78,7 @@ impl Exclusive {
     pub(crate) fn life_begins(&mut self, id: usize) {
         self.pinged[id] = None;
         self.grace[id] = Duration::ZERO;
+        self.missed_boots.iter_mut().for_each(|missed| missed.push(id));
         for (holds, named) in self.holds.iter_mut().zip(&mut self.named) {
             holds[id] = None;
             named[id].fill(None);
@@ -122,6 +126,9 @@ impl Exclusive {
         if old.still() || old.stuck {
             self.demotes_by[id] = now + self.bounds[id].release + YIELD;
         }
+        if new.paused && !old.paused && now > self.grace[id] {
+            self.missed_boots[id].clear();
+        }
         if old.paused && !new.paused {
             self.grace[id] = now + self.bounds[id].lease + YIELD;
         }
@@ -136,10 +143,9 @@ impl Exclusive {
                 named[id][from].get_or_insert(now);
             }
             knows_all &= holds[id].is_none()
-                || named[id]
-                    .iter()
-                    .zip(holds)
-                    .any(|(at, since)| at.is_some() && *since > holds[id]);
+                || named[id].iter().zip(holds).enumerate().any(|(holder, (at, since))| {
+                    at.is_some() && !self.missed_boots[id].contains(&holder) && *since > holds[id]
+                });
         }
         if knows_all && self.holds.iter().any(|holds| holds[id].is_some()) {
             self.grace[id] = self.grace[id].min(now + YIELD);
