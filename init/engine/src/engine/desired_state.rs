@@ -172,8 +172,7 @@ impl Engine {
                 _ => true,
             };
             // A group that is left alone stops only at shutdown. Until then, only its promoted instance waits.
-            let keeps_role = self.promotes(order.then, id) && !self.is_parting(id);
-            let waits = keeps_role || !self.is_pinned(order.then);
+            let waits = self.promotes(order.then, id) || !self.is_pinned(order.then);
             members.iter().any(|node| up(node) && (waits || (leaving && node == me)))
         };
         self.config.orders.iter().filter(follows).any(runs)

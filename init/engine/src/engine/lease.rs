@@ -89,6 +89,11 @@ impl Engine {
         let Some(incarnation) = &mut self.detection.peers[peer.index()].incarnation else {
             return;
         };
+        // The view may have been installed before this node noticed the peer's restart.
+        if member && !incarnation.joined && beat.core.view == self.views.view() {
+            (incarnation.joined, incarnation.suspect) = (true, true);
+            self.grants.absent[peer.index()].gone = None;
+        }
         if !member || !incarnation.joined {
             return;
         }
