@@ -24,8 +24,9 @@ const UNREAD: usize = 56;
 const UNSENT: usize = 60;
 const USER: usize = 64;
 const INODE: usize = 68;
-/// The offset of `tcpi_bytes_acked` in `struct tcp_info`.
+/// The offsets of `tcpi_bytes_acked` and `tcpi_bytes_received` in `struct tcp_info`.
 const BYTES_ACKED: usize = 120;
+const BYTES_RECEIVED: usize = 128;
 /// The kernel's numbers of TCP states.
 const TCP_ESTABLISHED: u8 = 1;
 const TCP_CLOSE_WAIT: u8 = 8;
@@ -59,6 +60,8 @@ pub struct Socket {
     pub written: u64,
     /// Those that the other side has not acknowledged.
     pub unsent: u32,
+    /// Bytes that the program has read from it.
+    pub read: u64,
     /// Bytes that have arrived and were not read.
     pub unread: u32,
 }
@@ -76,12 +79,12 @@ fn parse(message: &[u8]) -> Option<Socket> {
         _ => State::Closed,
     };
     // A socket in TIME_WAIT has no such figures.
-    let acked =
-        find(message.get(MESSAGE..)?, INFO).and_then(|info| info.get(BYTES_ACKED..)?.first_chunk());
+    let info = find(message.get(MESSAGE..)?, INFO);
+    let counter = |at: usize| Some(u64::from_ne_bytes(*info?.get(at..)?.first_chunk()?));
     // A FIN counts as one byte.
     let [theirs, ours] = [State::PeerClosed, State::Closed].map(|other| u8::from(state == other));
     let unsent = word(UNSENT)?;
-    let written = acked.map_or(0, |bytes| u64::from_ne_bytes(*bytes) + u64::from(unsent));
+    let written = counter(BYTES_ACKED).map_or(0, |acked| acked + u64::from(unsent));
     Some(Socket {
         cookie: u64::from(word(COOKIE)?) | u64::from(word(COOKIE + 4)?) << 32,
         local: SocketAddr::new(
@@ -92,6 +95,7 @@ fn parse(message: &[u8]) -> Option<Socket> {
         user: (word(INODE)? != 0).then_some(word(USER)?),
         written: written.saturating_sub(ours.into()),
         unsent,
+        read: counter(BYTES_RECEIVED).unwrap_or(0).saturating_sub(word(UNREAD)?.into()),
         unread: word(UNREAD)?.saturating_sub(theirs.into()),
     })
 }

@@ -1,8 +1,8 @@
 //! Tells a busy service from a failed one, by two samples of its cgroup and its sockets.
 //!
-//! Only data that the program writes to a client proves that it works. Reading proves nothing: a
-//! deadlocked server may still read each request. Nor does data on the wire: the kernel goes on
-//! sending for a stopped process.
+//! Data that the program writes to a client proves that it works, and so does an upload that it takes.
+//! Reading a request proves nothing: a deadlocked server may still read each one. Nor does data on the
+//! wire: the kernel goes on sending and receiving for a stopped process.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
@@ -19,6 +19,8 @@ use super::cgroup::read_number;
 const PATIENCE: Duration = Duration::from_secs(10);
 /// With fewer connections, a service that turns a client away is not full.
 const CROWD: u32 = 8;
+/// Bytes from one client between two samples that are more than the head of a request.
+const UPLOAD: u64 = 64 * 1024;
 /// Datagrams a second that show a busy UDP service, unless another process sends them.
 const DATAGRAMS: u64 = 100;
 /// Processor time without a byte for any client, after which even a starved service spins.
@@ -109,6 +111,8 @@ struct Traffic {
     held: u32,
     /// It wrote to them.
     written: u32,
+    /// It read part of an upload from them.
+    uploads: u32,
     /// It accepted and closed them.
     passed: u32,
     /// It closed them, and they were there before.
@@ -132,6 +136,8 @@ fn traffic(before: &Sample, after: &Sample) -> Traffic {
         let old = before.find(new.cookie);
         let was_gone = old.is_some_and(|old| old.state == State::PeerClosed);
         count.written += u32::from(new.written > old.map_or(0, |old| old.written));
+        count.uploads +=
+            u32::from(new.user.is_some() && new.read >= old.map_or(0, |old| old.read) + UPLOAD);
         count.held += u32::from(new.user.is_some());
         *match (new.state, new.user) {
             (State::Closed, _) => match old {
@@ -184,6 +190,9 @@ pub(super) fn judge(
         Symptom::Closed | Symptom::Unavailable => full,
         Symptom::Silent if count.written + count.passed > 0 => serving,
         _ if any(Doing::Stopped) => Finding::Stopped,
+        _ if count.uploads > 0 && count.abandoned == 0 => serving,
+        // It may take uploads and answer none, so `busy_timeout` must apply.
+        _ if count.uploads > 0 => full,
         // Other processes may have sent these datagrams, so `busy_timeout` must apply.
         _ if answers_udp => full,
         // Closing thousands of connections takes seconds.
@@ -300,6 +309,22 @@ mod tests {
         let after = Sample { at: SECOND, used: SECOND, ..server.sample(Doing::Runs) };
         let finding = judge(Symptom::Silent, &before, &after, SPIN);
         assert_eq!(finding, Finding::Full { connections: 9 });
+    }
+
+    #[test]
+    fn server_that_takes_an_upload_does_not_spin() {
+        for (blocks, expected) in
+            [(1, Finding::Spinning), (16, Finding::Serving { connections: 10 })]
+        {
+            let mut server = Server::new();
+            let before = server.sample(Doing::Runs);
+            for _ in 0..blocks {
+                server.clients[0].write_all(&[0; 4096]).unwrap();
+                server.accepted[0].read_exact(&mut [0; 4096]).unwrap();
+            }
+            let after = Sample { at: SECOND, used: SECOND, ..server.sample(Doing::Runs) };
+            assert_eq!(judge(Symptom::Silent, &before, &after, SPIN), expected);
+        }
     }
 
     #[test]
