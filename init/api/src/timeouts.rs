@@ -2,7 +2,9 @@
 
 use std::time::Duration;
 
-use crate::{FILE, FILE_DIFF, FILES_OFFER, IMAGE_DIFF};
+use crate::{
+    CAPTURE, CONNECTIONS, CONNECTIONS_DELETE, FILE, FILE_DIFF, FILES_OFFER, IMAGE_DIFF, NET_TEST,
+};
 
 /// The most time that a request gets beyond its usual limit. A busy node gives transfers and the check
 /// of a cluster file little of its processor.
@@ -15,11 +17,21 @@ pub fn transfer_time(bytes: usize) -> Duration {
     Duration::from_secs((bytes / BYTES_PER_SECOND) as u64).min(MOST_EXTRA_TIME)
 }
 
-/// The extra time for a request to `path` with a body of this length. The requests that apply,
-/// offer or compare files and images always get the maximum.
+/// The extra time for a request to `path` with a body of this length. The requests for which the
+/// node starts a process always get the maximum.
 #[must_use]
 pub fn extra_time(path: &str, bytes: usize) -> Duration {
-    match [FILE, FILE_DIFF, FILES_OFFER, IMAGE_DIFF].contains(&path) {
+    let starts_process = [
+        FILE,
+        FILE_DIFF,
+        FILES_OFFER,
+        IMAGE_DIFF,
+        CAPTURE,
+        CONNECTIONS,
+        CONNECTIONS_DELETE,
+        NET_TEST,
+    ];
+    match starts_process.contains(&path) {
         true => MOST_EXTRA_TIME,
         false => transfer_time(bytes),
     }

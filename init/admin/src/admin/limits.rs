@@ -111,8 +111,10 @@ pub const EXPIRY: Duration = Duration::from_secs(15);
 pub const DROPS: usize = 200;
 /// Bytes of a request for a capture, with the longest filter.
 pub const CAPTURE: usize = 96 << 10;
-/// Time in which a process must begin a stream. An earlier one may still be ending.
-pub const STREAM_START: Duration = Duration::from_secs(6);
+/// Time in which a process must begin a stream. On a flooded node, it takes seconds to start.
+pub const STREAM_START: Duration = Duration::from_secs(30);
+/// Time in which a stream is offered again. An earlier one may still be ending.
+pub const STREAM_OFFERS: Duration = Duration::from_secs(6);
 /// Pause before a stream is offered to its process again.
 pub const STREAM_RETRY: Duration = Duration::from_millis(200);
 /// Entries up to which the kernel lists the balancers' table. Its time grows with their square, so

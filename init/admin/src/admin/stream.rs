@@ -68,8 +68,10 @@ impl Reader {
         task: &impl Serialize,
         content_type: &'static str,
     ) -> Result<Response, Failure> {
-        let (until, mut is_busy) = (Instant::now() + limits::STREAM_START, false);
-        while let Ok(offered) = timeout_at(until, self.offer(process, task)).await {
+        let (began, mut is_busy) = (Instant::now(), false);
+        while let Ok(offered) =
+            timeout_at(began + limits::STREAM_START, self.offer(process, task)).await
+        {
             match offered {
                 Ok((Begin::Accepted, channel)) => {
                     let (parts, body) = mpsc::channel(1);
@@ -87,7 +89,7 @@ impl Reader {
                 Ok((Begin::Busy, _)) => is_busy = true,
                 Err(_) => {}
             }
-            if Instant::now() >= until {
+            if began.elapsed() >= limits::STREAM_OFFERS {
                 break;
             }
             sleep(limits::STREAM_RETRY).await;
