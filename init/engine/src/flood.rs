@@ -1,6 +1,6 @@
 //! Whether a flood of packets explains why pings get no answer.
 //!
-//! A flood follows the VIP, so it is no reason to move. A lost gateway is, also on a busy port.
+//! A flood follows the group, so it is no reason to move. A lost gateway is, also on a busy port.
 
 use crate::limits::FLOODED_SILENCE;
 use crate::types::Now;
