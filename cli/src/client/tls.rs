@@ -54,7 +54,7 @@ impl<In: Transport> Connector<In> for Tls {
         let conn = ClientConnection::new(Arc::clone(&self.0), name);
         let mut conn = conn.map_err(|error| failed(std::io::Error::other(error)))?;
         let mut sock = TransportAdapter::new(tcp.boxed(), to.current_time.clone());
-        // The machine is on. Under load, it needs longer for this than its kernel for a connection.
+        // The short timeout for connecting skips a machine that is off. A busy one needs longer for TLS.
         sock.set_timeout(NextTimeout { after: super::WHOLE.into(), ..to.timeout });
         conn.complete_io(&mut sock).map_err(failed)?;
         let buffers =

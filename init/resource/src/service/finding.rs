@@ -16,7 +16,7 @@ pub enum Symptom {
 /// What the processes and sockets of a service show after a [`Symptom`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Finding {
-    /// It sends data to clients.
+    /// It sends data to clients, or reads their uploads.
     Serving {
         /// The connections that it has accepted.
         connections: u32,
