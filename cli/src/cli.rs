@@ -284,6 +284,11 @@ pub(crate) enum Command {
     /// Its group keeps its node, its VIPs and its volume, and no failure is counted. A service that
     /// runs on several of the named nodes is restarted on one after the other.
     Restart(crate::restart::Restart),
+    /// Run a program once with a service's files, user, environment and volume, such as a migration.
+    ///
+    /// Input and output are streamed without a terminal, and the exit status is the program's. It also
+    /// works while the service cannot start. Needs the cluster key and an operator's token.
+    Run(crate::run::Asked),
     /// Break a node on purpose, to see how the cluster handles it; `drill all` tests the whole cluster.
     ///
     /// Works only if the cluster file says `drills = true`. For a single drill, name exactly one node with --node.

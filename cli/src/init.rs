@@ -27,8 +27,10 @@ const TOKENS_FILE: &str = "operators.tokens";
 /// Outside the lab, tokens are encrypted.
 const TLS: &str =
     "tls = \"required\"                # `kodo keygen --tls FILE` creates the certificates";
-/// The password of services in the examples.
-const EXAMPLE_PASSWORD: &str = "kodo-example";
+/// The secrets of services in the examples. Each gets its own random value, in this order.
+const EXAMPLE_SECRETS: [&str; 3] = ["kodo-example-root", "kodo-example-key", "kodo-example"];
+/// The cluster file of an example that is a directory.
+const MAIN: &str = "/cluster.toml";
 /// Random bytes of a service's password.
 const PASSWORD_BYTES: usize = 16;
 
@@ -77,7 +79,7 @@ fn named(files: Embedded, suffix: &str) -> Vec<(&'static str, &'static str)> {
 }
 
 fn examples() -> Vec<(&'static str, &'static str)> {
-    named(EXAMPLES, ".toml")
+    named(EXAMPLES, ".toml").into_iter().chain(named(EXAMPLES, MAIN)).sorted().collect()
 }
 
 fn recipes() -> Vec<(&'static str, &'static str)> {
@@ -132,7 +134,8 @@ fn example(name: &str, path: &Path) -> Result<String, String> {
     if !text.contains("\n[filter]") {
         text += "\n[filter]                        # drops what this file does not imply\n";
     }
-    let files = example_files(&text, path).map_err(|why| format!("nothing was written: {why}"))?;
+    let files =
+        example_files(name, &text, path).map_err(|why| format!("nothing was written: {why}"))?;
     create_all(&files)?;
     // The certificates name the nodes' addresses, which the user has yet to enter.
     let certificates = match text.contains(TLS) {
@@ -147,7 +150,11 @@ fn example(name: &str, path: &Path) -> Result<String, String> {
         },
         |()| ".gitignore keeps them out of Git. Back them up elsewhere.".to_owned(),
     );
-    let secrets = files[1..].iter().map(|file| file.path.display()).join(", ");
+    let secrets = files[1..]
+        .iter()
+        .filter(|file| file.mode == SECRET_MODE)
+        .map(|file| file.path.display())
+        .join(", ");
     let token = files.iter().find(|file| file.path.ends_with(TOKEN_FILE));
     let token = token.map(|file| {
         format!("Commands for running nodes need the option --token-file {}\n", file.path.display())
@@ -169,7 +176,7 @@ fn example(name: &str, path: &Path) -> Result<String, String> {
 /// Extends the `.gitignore` beside the cluster file with the secret ones among `files`, and with
 /// patterns for the secrets and images that other commands write later.
 fn ignore_secrets(cluster_file: &Path, files: &[NewFile]) -> io::Result<()> {
-    const LATER: &str = "*.key *.pem *.password *.token *.community *.url *.rotation/ /tls/ /out/ /new/ /.lab/ /.cache/";
+    const LATER: &str = "*.key *.pem *.password *.token *.env *.community *.url *.rotation/ /tls/ /out/ /new/ /.lab/ /.cache/";
     let path = cluster_file.with_file_name(".gitignore");
     let mut file = OpenOptions::new().append(true).create(true).open(&path)?;
     let old = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
@@ -186,16 +193,27 @@ fn ignore_secrets(cluster_file: &Path, files: &[NewFile]) -> io::Result<()> {
     write!(file, "{gap}# kodo's secrets, and images, which contain them\n{lacking}")
 }
 
-/// The cluster file, followed by the secret files that it names.
-fn example_files(text: &str, path: &Path) -> io::Result<Vec<NewFile>> {
+/// The cluster file, followed by the files that it names.
+fn example_files(name: &str, text: &str, path: &Path) -> io::Result<Vec<NewFile>> {
     let secret = |name: &str, line: String| NewFile {
         path: path.with_file_name(name),
         mode: SECRET_MODE,
         content: line.into_bytes(),
     };
-    let own = text.replace(EXAMPLE_PASSWORD, &secrets::hex(&random::<PASSWORD_BYTES>()?));
-    let mode = if own == text { 0o644 } else { SECRET_MODE };
-    let mut files = vec![NewFile { path: path.to_owned(), mode, content: own.into_bytes() }];
+    let mut passwords = Vec::new();
+    for published in EXAMPLE_SECRETS {
+        passwords.push((published, secrets::hex(&random::<PASSWORD_BYTES>()?)));
+    }
+    let with_passwords = |path: PathBuf, text: &str| {
+        let own = passwords.iter().fold(text.to_owned(), |text, (old, new)| text.replace(old, new));
+        let mode = if own == text { 0o644 } else { SECRET_MODE };
+        NewFile { path, mode, content: own.into_bytes() }
+    };
+    let mut files = vec![with_passwords(path.to_owned(), text)];
+    files.extend(EXAMPLES.iter().filter_map(|(file, content)| {
+        let relative = file.strip_prefix(name).filter(|rest| *rest != MAIN)?.strip_prefix('/')?;
+        Some(with_passwords(path.with_file_name(relative), str::from_utf8(content).ok()?))
+    }));
     let table: toml::Table = text.parse().map_err(io::Error::other)?;
     let value = |section: &str, key: &str| table.get(section)?.get(key)?.as_str();
     for name in ["cluster", "witness"].into_iter().filter_map(|table| value(table, "key_file")) {

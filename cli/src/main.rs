@@ -16,6 +16,7 @@ mod cli;
 mod client;
 mod diagnose;
 mod diff;
+mod dispatch;
 mod drain;
 mod drill;
 mod exit;
@@ -61,5 +62,5 @@ fn main() -> ExitCode {
             return ExitCode::from(code);
         }
     };
-    ExitCode::from(run::run(cli))
+    ExitCode::from(dispatch::run(cli))
 }

@@ -89,9 +89,11 @@ pub(crate) fn run<'a>(
     nodes: impl Iterator<Item = (Client, &'a String)>,
 ) -> Result<(), Error> {
     let name = &asked.volume;
-    let mut found = find(name, nodes)?;
+    let (mut found, is_complete) = find(name, nodes)?;
     let action = match asked.action {
-        Some(Action::Transfer(direction)) => return archive::run(asked, direction, &found),
+        Some(Action::Transfer(direction)) => {
+            return archive::run(asked, direction, &found, is_complete);
+        }
         Some(Action::Order(action)) => Some(action),
         None => None,
     };
@@ -167,14 +169,16 @@ impl Asked {
 }
 
 /// The volume on all nodes that answer and have it: at least one.
+/// Also returns whether every node has answered.
 fn find<'a>(
     name: &str,
     nodes: impl Iterator<Item = (Client, &'a String)>,
-) -> Result<Vec<Found>, Error> {
-    let mut found = Vec::new();
+) -> Result<(Vec<Found>, bool), Error> {
+    let (mut found, mut is_complete) = (Vec::new(), true);
     let mut error = Error::Usage(format!("no node has a volume {name}: see `kodo status`"));
     for (client, address) in nodes {
-        match client.status() {
+        // A busy node may miss one request.
+        match client.status().or_else(|_| client.status()) {
             Ok(status) => {
                 let volume = status.volumes.into_iter().find(|volume| volume.name == name);
                 found.extend(volume.map(|volume| Found { client, node: status.node, volume }));
@@ -182,11 +186,11 @@ fn find<'a>(
             Err(failure) => {
                 // Standard output may be an archive.
                 eprintln!("  {address} did not answer");
-                error = failure.into();
+                (error, is_complete) = (failure.into(), false);
             }
         }
     }
-    if found.is_empty() { Err(error) } else { Ok(found) }
+    if found.is_empty() { Err(error) } else { Ok((found, is_complete)) }
 }
 
 /// A volume on one node, as a row of a table.

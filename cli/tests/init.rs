@@ -33,7 +33,13 @@ fn every_example_is_accepted_and_has_no_published_secret() {
         let (code, said) = kodo(home.path(), &["init", "--example", name]);
         assert_eq!(code, 0, "{said}");
         let (path, text) = (home.path().join("cluster.toml"), read("cluster.toml"));
-        assert!(!text.contains("kodo-example"), "{text}");
+        for file in kodo_config::files::read(home.path()).unwrap() {
+            assert!(
+                !String::from_utf8_lossy(&file.content).contains("kodo-example"),
+                "{name}: {}",
+                file.path
+            );
+        }
         let cluster = kodo_config::Cluster::parse(name, &text, &secrets::beside(&path)).unwrap();
         assert!(!format!("{:?}", cluster.notes).contains("published"), "{:?}", cluster.notes);
         let token = read("operator.token");

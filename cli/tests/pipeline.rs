@@ -73,6 +73,7 @@ fn independent_validator_accepts_every_example_and_rejects_mistakes() {
     fs::write(&schema, kodo(home.path(), "schema").1).unwrap();
     for entry in fs::read_dir(examples()).unwrap() {
         let path = entry.unwrap().path();
+        let path = if path.is_dir() { path.join("cluster.toml") } else { path };
         assert_eq!(objections(&schema, &fs::read_to_string(&path).unwrap()), "", "{path:?}");
     }
     assert_eq!(objections(&schema, &(example("web") + WITH_SECRETS)), "");

@@ -1,5 +1,5 @@
 //! The initramfs as a tree of entries, and as a cpio archive (newc, the only format that the kernel
-//! unpacks). Equal trees give equal bytes: entries are sorted by path, times are zero, and inode
+//! unpacks). Equal trees give equal bytes: entries are sorted by path, no clock is read, and inode
 //! numbers follow the position.
 //!
 //! Invariant: every parent of an entry is a directory, never a symbolic link. The kernel follows
@@ -42,6 +42,8 @@ pub struct Entry {
     pub mode: u32,
     /// User and group.
     pub owner: (u32, u32),
+    /// Modification time in seconds since 1970.
+    pub modified: u32,
     /// Kind and content.
     pub node: Node,
     /// The source, for `manifest.json`.
@@ -51,7 +53,7 @@ pub struct Entry {
 impl Entry {
     /// An entry that belongs to root.
     fn new(mode: u32, node: Node, origin: &str) -> Self {
-        Self { mode, owner: (0, 0), node, origin: origin.to_owned() }
+        Self { mode, owner: (0, 0), modified: 0, node, origin: origin.to_owned() }
     }
 }
 
@@ -273,6 +275,7 @@ impl Tree {
             let header = newc::Builder::new(path)
                 .ino(inode)
                 .nlink(count)
+                .mtime(entry.modified)
                 .uid(entry.owner.0)
                 .gid(entry.owner.1)
                 .mode(entry.mode);

@@ -230,12 +230,18 @@ fn assemble(
 
     let bytes = |part: &Vec<u8>| part.len() as u64;
     let bzimage = std::fs::metadata(kernel.bzimage()).map_or(0, |meta| meta.len());
+    // The operator's pages and lists of files do not count against the budget.
+    let is_own = |file: &&File| {
+        file.path.starts_with("srv/") || file.path.starts_with(&kodo_config::files::DIRECTORY[1..])
+    };
+    let own_files: u64 =
+        request.plan.files.iter().filter(is_own).map(|file| bytes(&file.content)).sum();
     let mut report = vec![
         Line::new("kernel", bzimage),
         Line::new("modules and firmware, packed", bytes(&packed[0])),
         Line::new(UNPACKED, modules.size()),
         Line {
-            budget: Some(NODE_BUDGET),
+            budget: Some(NODE_BUDGET + own_files),
             ..Line::new("everything else, packed", bytes(&packed[1]))
         },
         Line::new(UNPACKED, node.size()),

@@ -40,7 +40,7 @@ pub(crate) fn add_directory(
     target: &str,
     files: &mut Vec<File>,
 ) -> Result<()> {
-    files.extend(placed(served(directory)?, shown, target));
+    files.extend(placed(served(directory, "")?, shown, target));
     Ok(())
 }
 
@@ -58,8 +58,9 @@ pub(crate) fn placed(
     })
 }
 
-pub(crate) fn served(directory: &Path) -> Result<Vec<kodo_config::files::File>> {
-    kodo_config::files::read(directory).map_err(|unread| {
+/// Reads a file or a directory, which gets the path `name`.
+pub(crate) fn served(source: &Path, name: &str) -> Result<Vec<kodo_config::files::File>> {
+    kodo_config::files::read_as(source, name).map_err(|unread| {
         Error::file("read", &unread.path, &unread.error).next("correct `files` in the cluster file")
     })
 }

@@ -11,6 +11,7 @@ pub mod apt;
 pub mod archive;
 pub mod artefact;
 mod assemble;
+mod bytecode;
 mod bzimage;
 pub mod cache;
 pub mod certificates;

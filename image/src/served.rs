@@ -1,9 +1,10 @@
 //! The files of a service: a directory next to the cluster file, or those generated for proxies.
 //! Also checks what only the operator's host can: certificates and regular expressions.
 
+use std::collections::BTreeMap;
 use std::path::Path;
 
-use kodo_config::cluster::{Cluster, Proxy, Service};
+use kodo_config::cluster::{Cluster, NicRole, Node, Proxy, Service};
 use kodo_config::files::{File, Listing};
 use kodo_config::haproxy;
 use kodo_tls::Identity;
@@ -13,9 +14,19 @@ use crate::error::{Error, Result};
 /// The files of a service, in the order of their paths; `None` if it has none. `base` is the
 /// cluster file's directory.
 pub fn files(cluster: &Cluster, service: &Service, base: &Path) -> Result<Option<Vec<File>>> {
+    if let Some(layout) = service.layout().filter(|layout| !layout.places.is_empty()) {
+        let mut all = BTreeMap::new();
+        for (place, source) in &layout.places {
+            for file in crate::file::served(&base.join(source), &place[1..])? {
+                let path = layout.stored_at(&format!("/{}", file.path)).split_off(1);
+                all.insert(path.clone(), File { path, ..file });
+            }
+        }
+        return Ok(Some(all.into_values().collect()));
+    }
     match &service.files {
         Some(_) if service.proxies_of.is_some() => generated(cluster, service, base).map(Some),
-        Some(directory) => crate::file::served(&base.join(directory.get_ref())).map(Some),
+        Some(directory) => crate::file::served(&base.join(directory.get_ref()), "").map(Some),
         None => Ok(None),
     }
 }
@@ -121,4 +132,14 @@ pub(crate) fn resolver(cluster: &Cluster) -> Option<crate::file::File> {
         content: (lines + "options timeout:2\n").into_bytes(),
         origin: "dns".into(),
     })
+}
+
+/// The lines of `/etc/hosts` for the nodes, because programs look up the name of their host.
+pub(crate) fn hosts(cluster: &Cluster) -> String {
+    let line = |node: &Node| {
+        let mut addresses = Cluster::ports(node, NicRole::Lan).flat_map(|(_, nic)| &nic.addresses);
+        let address = addresses.next().map_or([127, 0, 1, 1].into(), |cidr| cidr.address);
+        format!("{address} {}\n", node.name)
+    };
+    cluster.nodes.iter().map(line).collect()
 }

@@ -43,6 +43,7 @@ pub(crate) fn tree(
     }
     let Some(command) = keep.first() else { return Ok(None) };
     let wanted = debian::Wanted {
+        whole: &[],
         packages: &packages,
         keep: &Patterns::new(&keep)?,
         command,

@@ -7,7 +7,7 @@ use crate::assemble::Request;
 use crate::error::Result;
 use crate::progress::Progress;
 use crate::source::Source;
-use crate::{check, kernel, root, tools};
+use crate::{bytecode, check, kernel, root, tools};
 
 /// The part of an image that is neither the kernel nor kodo.
 #[derive(Debug)]
@@ -28,7 +28,10 @@ impl Userland {
         let plan = &request.plan;
         kernel::require_features(&request.kernel, &plan.source)?;
         let roots = plan.roots.iter().map(|wanted| root::build(wanted, repository, progress));
-        let roots = roots.collect::<Result<Vec<_>>>()?;
+        let mut roots = roots.collect::<Result<Vec<_>>>()?;
+        for (root, wanted) in roots.iter_mut().zip(&plan.roots) {
+            bytecode::compile(root, wanted, progress)?;
+        }
         let tools = tools::tree(plan, repository, progress)?;
         let untested = match request.checks {
             true => check::run(plan, &roots, tools.as_ref().map(|(tree, _)| tree), progress)?,

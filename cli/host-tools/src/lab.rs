@@ -3,7 +3,7 @@
 
 use std::path::{Path, PathBuf};
 
-use kodo_config::cluster::{Cluster, Member, ProbeKind, Service};
+use kodo_config::cluster::{Cluster, Member, Origin, ProbeKind, Service};
 use kodo_image::EXAMPLE;
 use kodo_image::program::Programs;
 use kodo_program::Effort;
@@ -231,6 +231,10 @@ fn fit(options: &mut Options, path: &Path, boot: &Boot) {
             options.probe.connect_only();
         }
     }
+    // Requests at the client's rate would leave an application no time for people.
+    if served(&cluster).is_some_and(is_application) {
+        options.probe.connect_only();
+    }
     if cluster.services.is_empty() {
         options.service_ports.clear();
     }
@@ -239,6 +243,12 @@ fn fit(options: &mut Options, path: &Path, boot: &Boot) {
     }
     lab_servers::fit(options, &cluster, boot.vips.first().map(|vip| vip.addr));
     options.gateway = cluster.ping;
+}
+
+/// Whether a service probably computes its pages.
+fn is_application(service: &Service) -> bool {
+    service.layout().is_some()
+        || service.kind.root().is_some_and(|root| matches!(root.origin.get_ref(), Origin::Oci(_)))
 }
 
 /// What will look like a fault, because the lab lacks something that the file needs.
@@ -273,7 +283,7 @@ fn served(cluster: &Cluster) -> Option<&Service> {
         Member::Service(at) => Some(&cluster.services[*at]),
         _ => None,
     });
-    services.max_by_key(|service| service.port == 80)
+    services.filter(|service| service.port != 0).max_by_key(|service| service.port == 80)
 }
 
 /// The first of the operator's tokens that the cluster file accepts.

@@ -19,6 +19,7 @@ use ureq::http::Request;
 use ureq::unversioned::resolver::DefaultResolver;
 use ureq::unversioned::transport::{Connector as _, TcpConnector};
 
+pub(crate) use self::stream::Stream;
 use crate::terminal::Progress;
 
 /// The port of the admin API unless the cluster file says otherwise.
@@ -275,7 +276,9 @@ impl Client {
         let scheme = if self.login.tls.is_some() { "https" } else { "http" };
         let request = Request::builder().method(method).uri(format!("{scheme}://{node}{path}"));
         let token = format!("Bearer {}", self.login.token);
-        let limit = if self.streams {
+        let limit = if self.streams && path == api::RUN {
+            api::LONGEST_RUN
+        } else if self.streams {
             api::LONGEST_STREAM
         } else {
             WHOLE + api::extra_time(path, body.len())

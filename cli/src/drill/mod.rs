@@ -128,7 +128,7 @@ fn find(asked: &Options, cluster: &Cluster, access: &Access) -> Result<Vec<Node>
     Ok(nodes.found)
 }
 
-/// Starts a client for each group that this host reaches, and for each `--probe`.
+/// Starts a client for each port of a group that this host reaches, and for each `--probe`.
 fn start_clients(
     asked: &Options,
     cluster: &Cluster,
@@ -146,12 +146,26 @@ fn start_clients(
             continue;
         }
         worst = worst.worst(outages);
+        let first = chosen.len();
         for target in targets {
+            // One address for each port is enough, and a ping only stands in for ports.
+            let is_covered = |(_, other, _): &(_, Target, _)| match (target, other) {
+                (Target::Connect(new), Target::Connect(old)) => new.port() == old.port(),
+                _ => true,
+            };
+            if chosen[first..].iter().any(is_covered) {
+                continue;
+            }
             // The first attempt may have to wait for ARP.
             match target.attempt().or_else(|_| target.attempt()) {
                 Ok(()) => {
-                    chosen.push((name.clone(), target, outages));
-                    break;
+                    let title = match target {
+                        Target::Connect(address) if chosen.len() > first => {
+                            format!("{name}:{}", address.port())
+                        }
+                        _ => name.clone(),
+                    };
+                    chosen.push((title, target, outages));
                 }
                 Err(why) => {
                     report.untested.push(format!("{name} by {target}: from this host, {why}"));

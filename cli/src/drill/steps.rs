@@ -48,14 +48,21 @@ fn kill_services(bench: &mut Bench<'_>, node: &Node) -> Outcome {
             })?;
             let noticed_at = Instant::now();
             bench.expect(|| bench.is_served_after(noticed_at))?;
+            let mut remarks = Vec::new();
             for group in status(node)?
                 .groups
                 .into_iter()
                 .filter(|group| group.failures > 0 || group.barred.is_some())
             {
+                if group.barred.is_some() {
+                    remarks.push(format!(
+                        "{} has failed over, because each of its services counts as a failure",
+                        group.name
+                    ));
+                }
                 order(node, &Order::Cleanup { group: group.name })?;
             }
-            Ok(String::new())
+            Ok(remarks.join("; "))
         },
     )
 }

@@ -24,7 +24,7 @@ pub(super) fn describe(cluster: &Cluster, named: &Named, has_new_authority: bool
         ),
         ("BMC passwords", files(Secret::Password).collect()),
         (
-            "passwords, communities and URLs for monitoring, and keys for BGP and ACME",
+            "passwords, communities and URLs for monitoring, keys for BGP and ACME, and environment files",
             files(Secret::Sealed)
                 .filter(|file| !is_of_api(file) && !named.public.contains(file))
                 .collect(),

@@ -27,7 +27,12 @@ const SILENCE: Duration = Duration::from_secs(30);
 /// Without a known size, progress is shown in steps of so many bytes.
 const STEP: u64 = 64 << 20;
 
-pub(super) fn run(asked: &Asked, direction: Direction, found: &[Found]) -> Result<(), Error> {
+pub(super) fn run(
+    asked: &Asked,
+    direction: Direction,
+    found: &[Found],
+    all_answer: bool,
+) -> Result<(), Error> {
     let name = &asked.volume;
     let (Some(file), Some(cluster)) = (&asked.target, &asked.cluster) else {
         return Err(Error::Usage(format!("{direction} needs a FILE and --cluster")));
@@ -36,6 +41,9 @@ pub(super) fn run(asked: &Asked, direction: Direction, found: &[Found]) -> Resul
         return Err(Error::Refused(format!("{name} is a synced directory, not a volume")));
     }
     let active = found.iter().find(|one| one.volume.mounted).ok_or_else(|| {
+if !all_answer {
+return Error::Unknown(format!("it is unknown where {name} is mounted, because a node did not answer\n  try: repeat the command; that node may be busy"));
+}
         Error::Refused(format!(
             "{name} is not mounted on any of the named nodes\n  try: name all nodes with --node; its group must be running"
         ))

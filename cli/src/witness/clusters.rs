@@ -112,7 +112,7 @@ fn cluster_file(file: &Path, text: &str) -> Result<Served, String> {
         Secret::Recipe => here(secret, path),
         // Placeholders of the right form. Nothing here uses them.
         Secret::Key => Ok((0..32).map(|byte| format!("{byte:02x}")).collect()),
-        Secret::Sealed => Ok("https://127.0.0.1/nothing".to_owned()),
+        Secret::Sealed => secrets::stand_in(secret, path),
         Secret::Password => Ok("nothing".to_owned()),
         Secret::Tokens => Ok(secrets::token_line("nobody", "nothing")),
     };

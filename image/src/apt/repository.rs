@@ -73,6 +73,14 @@ impl Repository {
         &self.cache
     }
 
+    /// Whether the build has a lock file without this package. `suite` replaces that of the build.
+    pub(crate) fn is_locked_without(&self, name: &str, suite: Option<Suite>) -> bool {
+        let suites = [Some(suite.or(self.suite).unwrap_or_default()), None];
+        self.lock
+            .as_ref()
+            .is_some_and(|lock| suites.iter().all(|suite| !lock.of(*suite).contains_key(name)))
+    }
+
     /// Whether non-free firmware may be used without being asked for.
     pub(crate) fn allows_firmware(&self) -> bool {
         self.lock.is_some() || mirrors::host_has_firmware()

@@ -101,25 +101,15 @@ fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
 
 /// A service that is the operator's own program, with a secret in its environment.
 fn service(dir: &Path) -> root::Wanted {
-    use kodo_config::cluster::ServiceKind;
     let example = Path::new(env!("CARGO_MANIFEST_DIR")).join("examples/web.toml");
     let text = std::fs::read_to_string(example).expect("example");
     let words = "program = \"run\"\nenvironment = { PASSWORD = \"hidden\" }";
     let text = text.replace("kind = \"builtin\"", words);
     let cluster = kodo_config::Cluster::parse("web.toml", &text, &|_, _| Err("none".into()));
     let cluster = cluster.unwrap_or_else(|items| panic!("{}", items[0]));
-    let ServiceKind::Root(root) = &cluster.services[0].kind else { panic!("a root") };
+
     write(&dir.join("run"), b"static").expect("program");
-    root::Wanted {
-        generated: Vec::new(),
-        name: "web".into(),
-        port: 80,
-        root: (**root).clone(),
-        probe: cluster.services[0].probe.kind.clone(),
-        files: None,
-        volume: None,
-        base: dir.to_owned(),
-    }
+    root::wanted(&cluster, dir).expect("a root").remove(0)
 }
 
 #[test]

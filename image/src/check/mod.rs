@@ -6,7 +6,7 @@
 mod helpers;
 mod places;
 mod proxy;
-mod sandbox;
+pub(crate) mod sandbox;
 mod service;
 
 use crate::archive::Tree;

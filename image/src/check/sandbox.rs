@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kodo_config::seccomp;
-use kodo_config::start::{Identity, Launch};
+use kodo_config::start::{FIRST_USER, Identity, Launch};
 use kodo_sys::isolated::{Content, Entry, Isolated, Outcome};
 use kodo_sys::process::Ended;
 use kodo_sys::seccomp::Filter;
@@ -13,27 +13,37 @@ use crate::archive::{self, Node, Tree};
 
 /// The same as for `kodo apply` on a node.
 const TIME_LIMIT: Duration = Duration::from_secs(30);
-/// Stands for the user that a node gives a service without `user`.
-const OWN_USER: u32 = 200;
+/// Bytes of a check command's output that are kept.
+const OUTPUT: usize = 64 << 10;
 
 /// A command, and what it has on a node beside its root.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct Command<'a> {
-    pub(super) launch: &'a Launch,
-    pub(super) node: &'a str,
-    pub(super) writable: &'a [String],
-    pub(super) low_ports: bool,
-    pub(super) network_admin: bool,
+pub(crate) struct Command<'a> {
+    pub(crate) launch: &'a Launch,
+    pub(crate) node: &'a str,
+    pub(crate) writable: &'a [String],
+    pub(crate) low_ports: bool,
+    pub(crate) network_admin: bool,
 }
 
 impl Command<'_> {
     /// Runs the command until it exits, or kills it after this time.
     pub(super) fn run(&self, root: &Tree, time_limit: Duration) -> Result<Outcome, Failure> {
-        let identity = self.launch.identity.clone().unwrap_or(Identity::alone(OWN_USER));
+        self.capture(root, time_limit, OUTPUT).map_err(Failure::Untested)
+    }
+
+    /// The same with a limit for its output. The error says why this host cannot run the command.
+    pub(crate) fn capture(
+        &self,
+        root: &Tree,
+        time_limit: Duration,
+        output_limit: usize,
+    ) -> Result<Outcome, String> {
+        let identity = self.launch.identity.clone().unwrap_or(Identity::alone(FIRST_USER));
         let entries = root.entries().filter_map(|(path, entry)| seen_by(&identity, path, entry));
         let mut environment = self.launch.environment.clone();
         environment.push(format!("KODO_NODE={}", self.node));
-        let common = seccomp::compile(seccomp::COMMON).map_err(Failure::Untested)?;
+        let common = seccomp::compile(seccomp::COMMON)?;
         let run = |filter: Filter| {
             Isolated {
                 entries: &Vec::from_iter(entries),
@@ -47,14 +57,13 @@ impl Command<'_> {
                 network_admin: self.network_admin,
                 filter: &filter,
                 time_limit,
+                output_limit,
             }
             .run()
         };
         let program = &self.launch.command;
         Filter::from_bytes(&common.program).and_then(run).map_err(|error| {
-            Failure::Untested(format!(
-                "this host cannot run {program} in a user namespace: {error}; see docs/configuration-test.md"
-            ))
+            format!("this host cannot run {program} in a user namespace: {error}; see docs/configuration-test.md")
         })
     }
 

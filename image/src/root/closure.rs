@@ -127,6 +127,11 @@ fn object(
     wanted
 }
 
+/// Whether a file is an ELF object.
+pub(super) fn is_elf(content: &[u8]) -> bool {
+    content.starts_with(b"\x7fELF")
+}
+
 /// The interpreter of a script, and the program that `env` starts.
 fn script(content: &[u8]) -> Vec<String> {
     let rest = content.strip_prefix(b"#!").unwrap_or_default();

@@ -3,13 +3,13 @@
 //!
 //! The package client knows the dependencies between packages. Packages are fetched only when
 //! needed: first the named ones, then the dependencies of those whose programs lack a library. No
-//! maintainer script runs.
+//! maintainer script runs; `configure` makes the files that applications miss most.
 
 use super::closure::{self, Closure, Files};
 use super::unpack::{Room, Rules, Unpacker};
 use kodo_config::cluster::Suite;
 
-use super::{Patterns, merged, postgresql};
+use super::{Matches, Patterns, configure, merged, postgresql, whole};
 use crate::apt::{Package, Packages, Repository};
 use crate::archive::{Node, Tree};
 use crate::cache::read;
@@ -28,6 +28,8 @@ use std::sync::Arc;
 pub struct Wanted<'a> {
     /// Names of the packages.
     pub packages: &'a [String],
+    /// Those of them that are kept whole, with their dependencies.
+    pub whole: &'a [String],
     /// Patterns of files to keep.
     pub keep: &'a Patterns,
     /// The started program.
@@ -45,6 +47,7 @@ pub fn root(
     progress: &mut dyn Progress,
 ) -> Result<(Tree, Vec<Source>)> {
     let (mut packages, suite) = postgresql::choose(wanted.packages);
+    packages.extend(whole::base(wanted.whole));
     let mut offers = repository.with_dependencies(&packages, suite, progress)?;
     if suite == Some(Suite::Trixie) && packages.iter().any(|name| name == "tzdata") {
         // Clients ask for time zones such as US/Eastern. An older lock file lacks their package.
@@ -63,14 +66,28 @@ fn from_offers(
     repository: &Repository,
     progress: &mut dyn Progress,
 ) -> Result<(Tree, Vec<Source>)> {
-    let mut pool = Pool { tree: merged(), room: Room::default(), have: BTreeSet::new(), offers };
-    let mut next: BTreeSet<String> = wanted.packages.iter().cloned().collect();
+    let whole = whole::with_dependencies(wanted.whole, offers);
+    let mut next: BTreeSet<String> = wanted.packages.iter().chain(&whole).cloned().collect();
+    let mut pool =
+        Pool { tree: merged(), room: Room::default(), have: BTreeSet::new(), whole, offers };
     loop {
         pool.fetch(&next, repository, progress)?;
         let state = pool.state(wanted);
         next = pool.answers(&state);
         if next.is_empty() {
-            return pool.reduced(&state, wanted);
+            let root = pool.reduced(&state, wanted)?;
+            let users =
+                BTreeSet::from_iter(
+                    state.closure.missing.iter().filter_map(|(name, users)| {
+                        Some(format!("{} needs {name}", users.first()?))
+                    }),
+                );
+            super::note_some(
+                progress,
+                "files that cannot run; if one is needed, add the package that it lacks",
+                &users,
+            );
+            return Ok(root);
         }
     }
 }
@@ -80,12 +97,18 @@ struct Pool<'a> {
     tree: Tree,
     room: Room,
     have: BTreeSet<String>,
+    /// The packages that are kept whole.
+    whole: BTreeSet<String>,
     offers: &'a Packages,
 }
 
 /// The files needed from the pool, and the missing ones.
 struct State {
     closure: Closure,
+    /// The part of it that must be complete. A script or a file of the operator may never run.
+    required: Closure,
+    /// Kept links without a target.
+    dangling: BTreeSet<String>,
     kept: BTreeSet<String>,
     /// Patterns without a match.
     unmatched: Vec<String>,
@@ -124,6 +147,7 @@ impl Pool<'_> {
                 Error::file("unpack", &deb, &why).next("report it: Debian ships no such package")
             };
             deb::for_each_entry(&deb, progress, |entry| unpacker.entry(entry).map_err(refuse))?;
+            configure::package(&mut self.tree, package)?;
             progress.end(&crate::report::size(package.size));
         }
         Ok(())
@@ -132,19 +156,37 @@ impl Pool<'_> {
     fn state(&self, wanted: &Wanted<'_>) -> State {
         let mut tree = self.tree.clone();
         super::lay_over(&mut tree, wanted.overlay);
-        let (kept, unmatched) = wanted.keep.matches(&tree);
-        // Links to directories have no dependencies.
-        let files = kept.iter().filter(|path| tree.content(path).is_some());
-        let mut from: BTreeSet<String> = files.map(|path| format!("/{path}")).collect();
+        let Matches { mut kept, on_the_way, unmatched } = wanted.keep.matches(&tree);
+        kept.extend(configure::data_of(wanted.packages, &kept));
+        let dangling = follow_links(&tree, &mut kept);
+        let is_elf = |path: &&str| tree.content(path).is_some_and(|file| closure::is_elf(file));
+        let is_script =
+            |path: &&str| tree.content(path).is_some_and(|file| file.starts_with(b"#!"));
+        let absolute = |path: &str| format!("/{path}");
+
+        let mut from =
+            BTreeSet::from_iter(kept.iter().map(String::as_str).filter(is_elf).map(absolute));
         from.insert(wanted.command.to_owned());
-        let overlay = wanted.overlay.entries();
-        from.extend(overlay.filter_map(|(path, entry)| match &entry.node {
-            Node::File(_) => Some(format!("/{path}")),
-            Node::Symlink(target) if tree.find(path).is_none() => Some(target.clone()),
-            Node::Symlink(_) => tree.open(path).map(|(real, _)| real),
+        from.extend(wanted.overlay.entries().filter_map(|(path, entry)| match &entry.node {
+            Node::Symlink(target) if tree.find(path).is_none() || tree.content(path).is_some() => {
+                Some(target.clone())
+            }
             _ => None,
         }));
-        State { closure: closure::follow(&tree, &from, &[]), kept, unmatched }
+        let required = closure::follow(&tree, &from, &[]);
+
+        let whole = self.tree.entries().filter(|(path, entry)| {
+            let package = package_of(&entry.origin);
+            self.whole.contains(package)
+                && whole::includes(path, wanted.whole.iter().any(|name| name == package))
+        });
+        let whole = Vec::from_iter(whole.map(|(path, _)| path));
+        let chosen =
+            kept.iter().map(String::as_str).chain(wanted.overlay.entries().map(|(path, _)| path));
+        from.extend(chosen.filter(|path| is_elf(path) || is_script(path)).map(absolute));
+        from.extend(whole.iter().copied().filter(is_elf).map(absolute));
+        kept.extend(whole.into_iter().map(str::to_owned).chain(on_the_way));
+        State { closure: closure::follow(&tree, &from, &[]), required, dangling, kept, unmatched }
     }
 
     /// Packages that may have the missing files: dependencies of the packages that need them.
@@ -156,18 +198,15 @@ impl Pool<'_> {
             // Dependencies of any package.
             self.have.iter().map(String::as_str).collect()
         } else {
-            let who = missing.values().flatten();
-            let owner = |path: &String| Some(package_of(&self.tree.find(path)?.1.origin));
+            let who = missing.values().flatten().chain(&state.dangling);
+            let owner = |path: &String| {
+                let entry = self.tree.find(path).map(|(_, entry)| entry).or(self.tree.get(path));
+                Some(package_of(&entry?.origin))
+            };
             who.filter_map(owner).collect()
         };
-        let needs = asking.into_iter().filter_map(|name| self.offers.get(name));
-        let needs = needs.flat_map(|package| &package.needs);
-        let real = needs.flat_map(|need| {
-            let provides =
-                move |package: &&Package| package.name == *need || package.provides.contains(need);
-            self.offers.values().filter(provides)
-        });
-        let names = real.map(|package| package.name.clone());
+        let names = asking.into_iter().flat_map(|name| whole::dependencies(name, self.offers));
+        let names = names.map(|package| package.name.clone());
         names.filter(|name| !self.have.contains(name)).collect()
     }
 
@@ -181,11 +220,11 @@ impl Pool<'_> {
             return Err(refuse(format!("nothing in them matches {pattern}"))
                 .next("correct `keep`, or add the package that has it to `debian`: `apt-file search` and packages.debian.org find it"));
         }
-        if !state.closure.missing.is_empty() {
-            return Err(refuse(format!("they lack {}", closure::told(&state.closure.missing)))
+        if !state.required.missing.is_empty() {
+            return Err(refuse(format!("they lack {}", closure::told(&state.required.missing)))
                 .next("add the packages that have these to `debian`; essential ones such as dash or coreutils are nobody's dependency"));
         }
-        if let Some((path, why)) = state.closure.broken.first() {
+        if let Some((path, why)) = state.required.broken.first() {
             return Err(
                 refuse(format!("{path} cannot be used: {why}")).next("leave it out of `keep`")
             );
@@ -193,6 +232,9 @@ impl Pool<'_> {
         let mut root = merged();
         let needed = state.closure.paths.iter().map(String::as_str);
         for path in needed.chain(state.kept.iter().map(String::as_str)) {
+            if let Some(entry) = self.tree.get(path) {
+                root.insert(path, entry.clone());
+            }
             // Files that are missing here come from the overlay.
             let Some((found, _)) = self.tree.find(path) else {
                 continue;
@@ -211,6 +253,20 @@ impl Pool<'_> {
         let sources = packages.map(Package::source).collect();
         Ok((root, sources))
     }
+}
+
+/// Adds the content of each directory that a kept path leads to. Returns the links without a target.
+fn follow_links(tree: &Tree, kept: &mut BTreeSet<String>) -> BTreeSet<String> {
+    let (mut open, mut dangling) = (Vec::from_iter(kept.iter().cloned()), BTreeSet::new());
+    while let Some(path) = open.pop() {
+        match tree.find(&path) {
+            Some((found, _)) => open.extend(
+                tree.below(&found.path).into_iter().filter(|inner| kept.insert(inner.clone())),
+            ),
+            None => _ = dangling.insert(path),
+        }
+    }
+    dangling
 }
 
 /// The package name in the text of [`Package::origin`].
@@ -295,6 +351,7 @@ mod tests {
         let keep: Vec<String> = keep.iter().map(|pattern| (*pattern).to_owned()).collect();
         let keep = Patterns::new(&keep)?;
         let wanted = Wanted {
+            whole: &[],
             packages: &["app".to_owned()],
             keep: &keep,
             command: "/usr/bin/app",
@@ -338,6 +395,27 @@ mod tests {
         over.symlink("usr/bin/which", "/bin/gone", "links");
         let error = build(dir.path(), &offers, &[], &over).expect_err("refused");
         assert!(error.to_string().contains("they lack /bin/gone"), "{error}");
+    }
+
+    #[test]
+    fn script_that_never_runs_is_no_error() {
+        let dir = tempfile::tempdir().expect("directory");
+        let mut over = Tree::default();
+        over.file("app/vendor/bin/tool", 0o755, b"#!/opt/python".to_vec(), "files");
+        build(dir.path(), &offers(dir.path()), &[], &over)
+            .unwrap_or_else(|error| panic!("{error}"));
+    }
+
+    #[test]
+    fn kept_links_bring_directories_or_dangle() {
+        let mut tree = merged();
+        tree.file("js/lib/a.js", 0o644, Vec::new(), "b 1");
+        tree.symlink("js/lib/self", ".", "b 1");
+        tree.symlink("app/lib", "../js/lib", "a 1");
+        tree.symlink("app/gone", "/gone", "a 1");
+        let mut kept = BTreeSet::from_iter(tree.below("app"));
+        assert_eq!(Vec::from_iter(follow_links(&tree, &mut kept)), ["app/gone"]);
+        assert!(kept.contains("js/lib/a.js"));
     }
 
     #[test]

@@ -27,6 +27,11 @@ fn passwd(tree: &Tree, user: &str) -> Option<Line> {
     lines.find(|line| line.field(0) == user || line.field(2) == user)
 }
 
+/// Whether `/etc/passwd` or `/etc/group` has this name or number.
+pub(super) fn has_entry(tree: &Tree, path: &str, key: &str) -> bool {
+    lines(tree, path).iter().any(|line| line.field(0) == key || line.field(2) == key)
+}
+
 /// The user from the cluster file or its recipe.
 pub(crate) fn of_file(tree: &Tree, user: &User) -> Result<Identity, String> {
     let identity = match user {

@@ -5,28 +5,37 @@
 //! started program must exist in the result. Equal inputs give equal trees.
 
 mod closure;
+mod configure;
+mod container;
 pub mod debian;
 pub mod elf;
 pub(crate) mod host;
 mod identity;
 pub mod oci;
+mod patterns;
+mod persistent;
 pub mod postgresql;
 mod recipes;
 mod script;
+mod system;
 pub mod unpack;
+mod whole;
 
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use kodo_config::cluster::{
-    Agent, Cluster, Member, Origin, ProbeKind, Provider, Root, ServiceKind, Volume,
+    Agent, Cluster, Job, Member, Origin, ProbeKind, Provider, Root, ServiceKind, Volume,
 };
-use kodo_config::start::{Launch, Start};
+use kodo_config::files::{IdHasher, modified};
+use kodo_config::start::{FIRST_USER, Identity, Launch, Start};
 
+use self::patterns::Matches;
+pub use self::patterns::Patterns;
 use crate::apt::Repository;
-use crate::archive::{Node, Tree};
+use crate::archive::{Entry, Node, Tree};
 use crate::error::{Error, Result};
-use crate::file::{File, add_directory, placed};
+use crate::file::{File, placed};
 use crate::progress::Progress;
 use crate::served;
 use crate::source::{Source, SourceKind};
@@ -42,8 +51,14 @@ pub struct Wanted {
     pub root: Root,
     /// Its health check.
     pub probe: ProbeKind,
-    /// Its `files`, as written in the cluster file.
-    pub files: Option<String>,
+    /// Its scheduled commands.
+    pub(crate) jobs: Vec<Job>,
+    /// Its user, unless the root names one.
+    pub(crate) own_user: u32,
+    /// The lines of `/etc/hosts` for the nodes.
+    pub(crate) hosts: String,
+    /// Its `files`, at their places in the root.
+    pub(crate) files: Vec<File>,
     /// Files that are made from the cluster file.
     pub(crate) generated: Vec<File>,
     /// Where it sees the volume of its group, if there is one.
@@ -70,21 +85,29 @@ pub struct Built {
 /// The services of a cluster that have a root. `base` is the cluster file's directory.
 pub fn wanted(cluster: &Cluster, base: &Path) -> Result<Vec<Wanted>> {
     let mut all = Vec::new();
-    for (at, service) in cluster.services.iter().enumerate() {
+    for ((at, service), own_user) in cluster.services.iter().enumerate().zip(FIRST_USER..) {
         let ServiceKind::Root(root) = &service.kind else { continue };
         let mut generated = Vec::from_iter(served::resolver(cluster));
-        let mut files = service.files.as_ref().map(|files| files.get_ref().clone());
-        if let Some(at) = root.files_at.as_ref().filter(|_| service.proxies_of.is_some()) {
+        if service.proxies_of.is_some() {
             generated.extend(served::local());
-            let made = served::files(cluster, service, base)?.unwrap_or_default();
-            generated.extend(placed(made, &files.take().unwrap_or_default(), at));
         }
+        let directory = service.files.as_ref().filter(|_| root.layout.places.is_empty());
+        let files = served::files(cluster, service, base)?.unwrap_or_default();
+        let files = placed(
+            files,
+            directory.map_or("files:", |name| name.get_ref()),
+            root.files_at.as_deref().unwrap_or_default(),
+        )
+        .collect();
         all.push(Wanted {
             volume: volume(cluster, at).map(|volume| volume.mount.clone()),
             name: service.name.clone(),
             port: service.port,
             root: (**root).clone(),
             probe: service.probe.kind.clone(),
+            jobs: service.jobs.clone(),
+            own_user,
+            hosts: served::hosts(cluster),
             files,
             generated,
             base: base.to_owned(),
@@ -124,9 +147,12 @@ fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress
     let mut start = Start::default();
     let (mut tree, sources) = match root.origin.get_ref() {
         Origin::Debian(packages) => {
+            let mut packages = packages.clone();
+            recipes::fit_to_lock(root.recipe.as_ref(), &mut packages, &mut keep, repository);
             let keep = Patterns::new(&keep)?;
             let asked = debian::Wanted {
-                packages,
+                packages: &packages,
+                whole: &root.layout.whole_packages,
                 keep: &keep,
                 command: root.command.as_deref().unwrap_or_default(),
                 overlay: &over,
@@ -148,13 +174,16 @@ fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress
             (tree, sources)
         }
         Origin::Oci(file) => {
-            let (tree, known, source) = container(&wanted.base.join(file), file, progress)?;
+            let (tree, known, source) = container::read(&wanted.base.join(file), file, progress)?;
             start = known;
             (tree, vec![source])
         }
     };
+    persistent::relocate(&mut tree, &root.layout)?;
     lay_over(&mut tree, &over);
-    add_hosts(&mut tree)?;
+    for (from, to) in root.links.iter().filter(|(_, to)| wanted.is_mounted(to)) {
+        link(&mut tree, from, to)?;
+    }
     if let Some(agent) = &root.agent {
         prepare(&mut tree, agent, &wanted.name, progress)?;
     }
@@ -172,33 +201,90 @@ fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress
         })?;
         start.identity = Some(identity);
     }
+    let user = start.identity.clone().unwrap_or(Identity::alone(wanted.own_user));
+    system::complete(&mut tree, &over, wanted, &user)?;
+    start.environment.entry("HOME".into()).or_insert_with(|| system::home(wanted).into());
     let launch = root.launch(&start).map_err(|why| {
         let refused = Error::new("cannot start it").because(why);
         refused.next("add `command` to the service")
     })?;
     startable(&tree, &launch)?;
+    let mut hooks = BTreeSet::from_iter(beside.iter().map(|(_, path)| (*path).to_owned()));
     for (word, path) in beside {
         executable(&tree, path).map_err(|why| {
             let refused = Error::new(format!("cannot run {path} for `{word}`")).because(why);
             refused.next(format!("correct `{word}`; it is a path in the service's root"))
         })?;
     }
+    for Job { name, command, .. } in
+        wanted.jobs.iter().filter(|job| !wanted.is_mounted(&job.command[0]))
+    {
+        let program = find_program(&tree, &launch, &command[0]).unwrap_or_default();
+        executable(&tree, &program).map_err(|why| {
+            Error::new(format!("cannot run {} for the job {name}", command[0]))
+                .because(why)
+                .next("correct its `command`, or add the program with `whole_packages` or `keep`")
+        })?;
+        hooks.insert(program);
+    }
+    if matches!(root.origin.get_ref(), Origin::Debian(_)) {
+        check_references(&tree, wanted, &hooks, progress)?;
+    }
     Ok(Built { name: wanted.name.clone(), tree, start, launch, sources })
 }
 
-/// Lets the name `localhost` resolve, unless the root has its own `/etc/hosts`.
-fn add_hosts(tree: &mut Tree) -> Result<()> {
-    const HOSTS: &[u8] = b"127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n";
-    // Container engines leave an empty file where they mount their own.
-    let has_own = match tree.get("etc/hosts").map(|entry| &entry.node) {
-        Some(Node::File(own)) => !own.trim_ascii().is_empty(),
-        // A link may lead to a file that is written at the start.
-        other => other.is_some(),
-    };
-    if has_own {
-        return Ok(());
+impl Wanted {
+    /// Whether a path is in a directory that gets its content only on a node.
+    fn is_mounted(&self, path: &str) -> bool {
+        let own =
+            self.root.writable.iter().chain(&self.volume).chain(self.root.layout.persistent.keys());
+        own.map(String::as_str)
+            .chain(["/dev", "/proc"])
+            .any(|directory| Path::new(path).starts_with(directory))
     }
-    put(tree, "etc/hosts", 0o644, HOSTS.to_vec(), "the name localhost")
+}
+
+/// The absolute path of a program in the service's `PATH`.
+pub(crate) fn find_program(tree: &Tree, launch: &Launch, name: &str) -> Option<String> {
+    let path = launch.environment.iter().find_map(|pair| pair.strip_prefix("PATH="))?;
+    container::looked_up(tree, name, path, &launch.directory)
+}
+
+/// Refuses hooks that lack their interpreter or a library, and lists the links without a target.
+fn check_references(
+    tree: &Tree,
+    wanted: &Wanted,
+    hooks: &BTreeSet<String>,
+    progress: &mut dyn Progress,
+) -> Result<()> {
+    let missing = closure::follow(tree, hooks, &[]).missing;
+    if !missing.is_empty() {
+        return Err(Error::new("the packages are not enough")
+            .because(format!("they lack {}", closure::told(&missing)))
+            .next("add the packages that have these to `debian`; /bin/sh is in dash"));
+    }
+    let dangling = tree.entries().filter_map(|(path, entry)| match &entry.node {
+        Node::Symlink(target) if tree.resolve(path).is_none() && !wanted.is_mounted(target) => {
+            Some(format!("/{path} -> {target}"))
+        }
+        _ => None,
+    });
+    note_some(
+        progress,
+        "links without a target; if one is needed, add its package, or supply the target in `files`",
+        &dangling.collect(),
+    );
+    Ok(())
+}
+
+/// Prints a note with the first items of a list, unless that is empty.
+fn note_some(progress: &mut dyn Progress, title: &str, items: &BTreeSet<String>) {
+    const SHOWN: usize = 20;
+    let more = (items.len() > SHOWN).then(|| format!("and {} more", items.len() - SHOWN));
+    let lines = items.iter().take(SHOWN).chain(&more);
+    if !items.is_empty() {
+        progress.note(&lines.fold(format!("{title}:"), |text, line| text + "\n    " + line));
+    }
 }
 
 /// The files on top of the origin: links, the recipe's overlay, the service's own files.
@@ -208,89 +294,21 @@ fn overlay(wanted: &Wanted) -> Result<Tree> {
     for file in &wanted.generated {
         put(&mut over, &file.path, file.mode, file.content.clone(), &file.origin)?;
     }
-    for (from, to) in &root.links {
-        link(&mut over, from, to)?;
+    for (from, to) in root.links.iter().filter(|(_, to)| !wanted.is_mounted(to)) {
+        link(&mut over, &root.layout.stored_at(from), to)?;
     }
     if let Some(recipe) = &root.recipe {
         let files = recipes::overlay(recipe, &wanted.base, &wanted.name, wanted.port)?;
-        lay_over(&mut over, &files);
-    }
-    if let (Some(directory), Some(at)) = (&wanted.files, &root.files_at) {
-        let mut files = Vec::new();
-        add_directory(&wanted.base.join(directory), directory, at, &mut files)?;
-        for file in files {
-            put(&mut over, &file.path, file.mode, file.content, &file.origin)?;
+        let mut stored = Tree::default();
+        for (path, entry) in files.entries() {
+            stored.insert(&root.layout.stored_at(&format!("/{path}"))[1..], entry.clone());
         }
+        lay_over(&mut over, &stored);
+    }
+    for file in &wanted.files {
+        put(&mut over, &file.path, file.mode, file.content.clone(), &file.origin)?;
     }
     Ok(over)
-}
-
-fn container(
-    path: &Path,
-    shown: &str,
-    progress: &mut dyn Progress,
-) -> Result<(Tree, Start, Source)> {
-    let refuse = |why: &dyn std::fmt::Display| Error::file("use the container image", path, why);
-    let file = std::fs::File::open(path).map_err(|error| {
-        refuse(&error).next("correct `oci`; it is relative to the cluster file")
-    })?;
-    progress.begin(&format!("unpack {shown}"), None);
-    let step = |layer: usize, layers: usize| progress.item(&format!("layer {layer} of {layers}"));
-    let image = oci::read(&mut std::io::BufReader::new(file), step).map_err(|fault| {
-        refuse(&fault).next("save it again: `podman save`, `docker save` and `skopeo copy … oci-archive:FILE` write what is read here")
-    })?;
-    progress.end(&crate::report::size(image.tree.size()));
-    let oci::Image { tree, run, .. } = image;
-    let mut command: Vec<String> = run.entrypoint.unwrap_or_default();
-    let mut arguments = run.cmd.unwrap_or_default();
-    if command.is_empty() && !arguments.is_empty() {
-        command.push(arguments.remove(0));
-    }
-    let pairs = run.env.unwrap_or_default();
-    let pairs = pairs.iter().filter_map(|pair| pair.split_once('='));
-    let pairs = pairs.map(|(name, value)| (name.to_owned(), value.to_owned()));
-    let mut start = Start {
-        entrypoint: command,
-        arguments,
-        environment: pairs.collect(),
-        directory: run.working_dir.filter(|directory| !directory.is_empty()),
-        identity: None,
-    };
-    if let Some(first) = start.entrypoint.first_mut() {
-        let path = start.environment.get("PATH");
-        let path = path.map_or(kodo_config::start::PATH, String::as_str);
-        let directory = start.directory.as_deref().unwrap_or("/");
-        if let Some(found) = looked_up(&tree, first, path, directory) {
-            *first = found;
-        }
-    }
-    let user = run.user.unwrap_or_default();
-    start.identity = identity::of_image(&tree, &user)
-        .map_err(|why| refuse(&why).next("name another `user` in the cluster file"))?;
-    if start.identity.is_none() {
-        let why = "would run as root; it gets a user of its own instead";
-        progress.note(&format!("{shown} {why}"));
-    }
-    let source = Source {
-        name: image.name.unwrap_or_else(|| shown.to_owned()),
-        sha256: image.digest.strip_prefix("sha256:").map(str::to_owned),
-        version: Some(image.digest),
-        kind: SourceKind::Oci,
-    };
-    Ok((tree, start, source))
-}
-
-/// The absolute path of a command, found as a shell would find it.
-fn looked_up(tree: &Tree, command: &str, path: &str, directory: &str) -> Option<String> {
-    if command.starts_with('/') {
-        return Some(command.to_owned());
-    }
-    let at = |place: &str| format!("{}/{command}", place.trim_end_matches('/'));
-    let is_there = |path: &String| tree.content(path).is_some();
-    match command.contains('/') {
-        true => Some(at(directory)).filter(is_there),
-        false => path.split(':').map(at).find(is_there),
-    }
 }
 
 /// Copies a tree's files over those of another.
@@ -327,15 +345,20 @@ pub(crate) fn put(
     let path = path.trim_start_matches('/');
     let refused = || blocked(&format!("put {origin} at /{path}"), "choose another place");
     let at = tree.settle(path).ok_or_else(refused)?;
-    tree.file(&at, mode, content, origin);
+    let mut id = IdHasher::new(mode);
+    id.update(&content);
+    let (modified, node) = (modified(&id.finish()), Node::File(content.into()));
+    tree.remove(&at);
+    tree.insert(&at, Entry { mode, owner: (0, 0), modified, node, origin: origin.to_owned() });
     Ok(())
 }
 
 /// Creates a link between two paths of a root.
 fn link(tree: &mut Tree, from: &str, to: &str) -> Result<()> {
     let refused = || blocked(&format!("make the link {from}"), "correct `links`");
-    let at = tree.settle(from.trim_start_matches('/'));
-    tree.symlink(&at.ok_or_else(refused)?, to, "links");
+    let at = tree.settle(from.trim_start_matches('/')).ok_or_else(refused)?;
+    tree.remove(&at);
+    tree.symlink(&at, to, "links");
     Ok(())
 }
 
@@ -354,10 +377,7 @@ fn prepare(
 ) -> Result<()> {
     put(tree, Agent::RUNNER, 0o755, Vec::new(), OWN_PROGRAM)?;
     for name in Agent::SCORE {
-        // A package's file here belongs to the real Pacemaker, which is not used.
-        if let Some(at) = tree.settle(name.trim_start_matches('/')) {
-            tree.remove(&at);
-        }
+        // It replaces the program of the real Pacemaker.
         link(tree, name, Agent::RUNNER)?;
     }
     if matches!(agent.provider, Provider::Ocf(_)) {
@@ -447,7 +467,7 @@ fn startable(tree: &Tree, launch: &Launch) -> Result<()> {
     }
     Err(Error::new(format!("cannot start {command} in {directory}"))
         .because("the root has no such directory")
-        .next("correct `directory`"))
+        .next("correct `directory`; it cannot be on the volume"))
 }
 
 /// A root with a merged `/usr`, as in Debian since version 12. Packages and programs may use either
@@ -459,66 +479,6 @@ pub(crate) fn merged() -> Tree {
         tree.symlink(name, &format!("usr/{name}"), "layout");
     }
     tree
-}
-
-/// Patterns of kept files.
-#[derive(Debug)]
-pub struct Patterns(Vec<(String, glob::Pattern)>);
-
-impl Patterns {
-    /// Parses them.
-    pub fn new(texts: &[String]) -> Result<Self> {
-        let read = |text: &String| {
-            let pattern = glob::Pattern::new(text).map_err(|error| {
-                let refused = Error::new(format!("cannot keep {text}")).because(error);
-                refused.next("correct `keep`")
-            })?;
-            Ok((text.clone(), pattern))
-        };
-        texts.iter().map(read).collect::<Result<_>>().map(Self)
-    }
-
-    /// Paths of matching files and links, and the patterns without a match. The plain path of a
-    /// directory stands for everything in it.
-    pub fn matches(&self, tree: &Tree) -> (BTreeSet<String>, Vec<String>) {
-        const OPTIONS: glob::MatchOptions = glob::MatchOptions {
-            case_sensitive: true,
-            require_literal_separator: true,
-            require_literal_leading_dot: false,
-        };
-        let (mut kept, mut unmatched) = (BTreeSet::new(), Vec::new());
-        let node = |path: &String| tree.get(path).map(|entry| &entry.node);
-        let is_leaf = |path: &String| node(path).is_some_and(|node| *node != Node::Directory);
-        let is_file = |path: &String| matches!(node(path), Some(Node::File(_)));
-        for (text, pattern) in &self.0 {
-            let mut found: Vec<String> = match tree.resolve(text) {
-                Some(mut found) => {
-                    let below = tree.below(&found.path);
-                    found.links.push(found.path);
-                    found.links.extend(below);
-                    found.links
-                }
-                None => {
-                    let paths = tree.entries().map(|(path, _)| path.to_owned());
-                    // Files below /bin, /lib or /sbin are really below /usr.
-                    let matched = |path: &String| {
-                        let full = format!("/{path}");
-                        let short = full.strip_prefix("/usr");
-                        let short = short.filter(|rest| tree.resolve(rest).is_some());
-                        let is = |path: &str| pattern.matches_with(path, OPTIONS);
-                        is(&full) || short.is_some_and(is)
-                    };
-                    paths.filter(matched).collect()
-                }
-            };
-            found.retain(is_leaf);
-            if !found.iter().any(is_file) {
-                unmatched.push(text.clone());
-            }
-            kept.extend(found);
-        }
-        (kept, unmatched)
-    }
 }
 
 #[cfg(test)]

@@ -6,6 +6,7 @@ use std::path::Path;
 use kodo_config::cluster::Recipe;
 
 use super::put;
+use crate::apt::Repository;
 use crate::archive::Tree;
 use crate::error::Result;
 use crate::file::{File, add_directory};
@@ -29,14 +30,17 @@ const READY: &[Overlay] = overlay! {
     "apache": "etc/apache2/apache2.conf", "var/www/html/index.html";
     "apache-tls": "srv/apache2.conf", "srv/html/index.html";
     "haproxy": "etc/haproxy/haproxy.cfg", "etc/haproxy/index.html";
-    "mariadb-volume": "etc/mysql/my.cnf", "etc/passwd", "usr/bin/check-database", "usr/bin/prepare-database";
+    "mariadb-volume": "etc/mysql/my.cnf", "etc/passwd", "usr/bin/check-database", "usr/bin/prepare-database",
+        "usr/local/bin/mariadb";
     "nginx": "etc/nginx/nginx.conf", "var/www/html/index.html";
     "nginx-tls": "srv/nginx.conf", "srv/html/index.html";
     "ocf-apache": "etc/apache2/apache2.conf", "etc/apache2/envvars", "var/www/html/index.html";
+    "php": "etc/apache2/apache2.conf", "etc/php/conf.d/00-defaults.ini", "var/www/html/index.html";
     "postgresql": "etc/passwd", "etc/postgresql/pg_hba.conf", "etc/postgresql/postgresql.conf",
         "usr/lib/ocf/resource.d/kodo/postgresql";
     "postgresql-volume": "etc/passwd", "etc/postgresql/pg_hba.conf", "etc/postgresql/postgresql.conf",
-        "usr/bin/check-database", "usr/bin/postgres", "usr/bin/prepare-database";
+        "usr/bin/check-database", "usr/bin/postgres", "usr/bin/prepare-database", "usr/local/bin/psql";
+    "python": "app/gunicorn.conf.py", "app/wsgi.py";
     "unbound": "etc/unbound/unbound.conf", "usr/bin/run-unbound";
 };
 
@@ -73,6 +77,31 @@ pub(crate) fn overlay(recipe: &Recipe, base: &Path, service: &str, port: u16) ->
         put(&mut tree, &file.path, file.mode, content, &file.origin)?;
     }
     Ok(tree)
+}
+
+/// Programs that a built-in recipe has gained after a release, and without which it still runs: the
+/// recipe, the program's entry in `keep`, and a package that only the program needs.
+const LATER: [[&str; 3]; 3] = [
+    ["postgresql-volume", "/usr/lib/postgresql/*/bin/psql", "libtinfo6"],
+    ["mariadb-volume", "/usr/bin/openssl", "openssl"],
+    ["mariadb-volume", "/usr/bin/mariadb-dump", "mariadb-client"],
+];
+
+/// Leaves those programs out if the lock file is older than they are.
+pub(super) fn fit_to_lock(
+    recipe: Option<&Recipe>,
+    packages: &mut Vec<String>,
+    keep: &mut Vec<String>,
+    repository: &Repository,
+) {
+    for [name, program, package] in LATER {
+        if recipe == Some(&Recipe::Ready(name.into()))
+            && repository.is_locked_without(package, super::postgresql::choose(packages).1)
+        {
+            packages.retain(|other| other != package);
+            keep.retain(|other| other != program);
+        }
+    }
 }
 
 #[cfg(test)]

@@ -14,7 +14,8 @@ fn tree() -> Tree {
 
 fn matches(pattern: &str) -> (Vec<String>, Vec<String>) {
     let patterns = Patterns::new(&[pattern.to_owned()]).expect("a pattern");
-    let (kept, unmatched) = patterns.matches(&tree());
+    let Matches { mut kept, on_the_way, unmatched } = patterns.matches(&tree());
+    kept.extend(on_the_way);
     (kept.into_iter().collect(), unmatched)
 }
 
@@ -45,18 +46,79 @@ fn overlays_win_and_stay_inside() {
     assert!(matches!(root.get("lib").expect("lib").node, Node::Symlink(_)));
 }
 
+/// A service with these settings, in a group with a volume at `/data`.
+fn service(settings: &str, base: &Path) -> Wanted {
+    let text = include_str!("../../examples/mariadb.toml")
+        .replace("recipe = \"mariadb-volume\"", &format!("program = \"run\"\n{settings}"));
+    let cluster = Cluster::parse("a.toml", &text, &|_, _| Err("none".into()))
+        .unwrap_or_else(|items| panic!("{}", items[0]));
+    super::wanted(&cluster, base).expect("its files").remove(0)
+}
+
+fn text(tree: &Tree, path: &str) -> String {
+    String::from_utf8_lossy(tree.content(path).expect(path)).into_owned()
+}
+
 #[test]
-fn hosts_file_is_replaced_only_if_it_is_empty() {
-    for (own, expected) in [("\n", "127.0.0.1 localhost\n"), ("::1 me", "::1 me")] {
-        let mut root = tree();
-        root.file("etc/hosts", 0o644, own.into(), "p 1");
-        add_hosts(&mut root).expect("added");
-        assert!(root.content("etc/hosts").expect("a file").starts_with(expected.as_bytes()));
-    }
+fn hosts_and_accounts_are_completed_unless_the_operator_has_written_them() {
+    let completed = |mut root: Tree, own: &Tree| {
+        system::complete(&mut root, own, &service("", Path::new("")), &Identity::alone(33))
+            .expect("added");
+        root
+    };
     let mut root = tree();
-    root.symlink("etc/hosts", "/run/hosts", "links");
-    add_hosts(&mut root).expect("kept");
-    assert!(matches!(root.get("etc/hosts").expect("a link").node, Node::Symlink(_)));
+    root.file("etc/hosts", 0o644, "::1 me".into(), "p 1");
+    let new = completed(root.clone(), &Tree::default());
+    let hosts = text(&new, "etc/hosts");
+    assert!(
+        hosts.starts_with("::1 me\n127.0.0.1 localhost\n")
+            && hosts.ends_with("192.168.0.19 node2\n"),
+        "{hosts}"
+    );
+    assert_eq!(
+        text(&completed(new, &Tree::default()), "etc/passwd"),
+        "mariadb:x:33:33::/dev/shm:/bin/sh\n"
+    );
+    assert_eq!(text(&completed(root.clone(), &root), "etc/hosts"), "::1 me");
+    root.symlink("etc/hosts", "/run/hosts", "p 1");
+    assert!(matches!(
+        completed(root, &Tree::default()).get("etc/hosts").expect("a link").node,
+        Node::Symlink(_)
+    ));
+}
+
+#[test]
+fn files_reach_their_places_with_times_that_follow_their_content() {
+    let home = tempfile::tempdir().expect("a directory");
+    let built = |page: &str| {
+        for (path, content) in [
+            ("run", "static"),
+            ("a.ini", "ini"),
+            ("site/page", page),
+            ("site/data/first", "seed"),
+            ("site/__pycache__/old", ""),
+        ] {
+            let path = home.path().join(path);
+            std::fs::create_dir_all(path.with_file_name(""))
+                .and_then(|()| std::fs::write(path, content))
+                .expect("written");
+        }
+        let settings = "files = { \"/www\" = \"site\", \"/etc/b.ini\" = \"a.ini\" }\npersistent = { \"/www/data\" = \"/data/www\" }";
+        let repository = Repository::new(&crate::cache::Cache::at(home.path().into()), None, None);
+        build(&service(settings, home.path()), &repository, &mut Silent)
+            .unwrap_or_else(|error| panic!("{error}"))
+            .tree
+    };
+    let tree = built("one");
+    assert_eq!(tree.below("www"), ["www/data", "www/page"]);
+    assert_eq!(
+        ["etc/b.ini", "usr/lib/kodo/seeds/data/www/first"].map(|path| text(&tree, path)),
+        ["ini", "seed"]
+    );
+    assert_eq!(tree.get("www/data").expect("a link").node, Node::Symlink("/data/www".into()));
+    let [first, same, other] = [tree, built("one"), built("two")]
+        .map(|tree| tree.get("www/page").expect("a page").modified);
+    assert!(first == same && first != other && first > 0);
 }
 
 #[test]
@@ -160,7 +222,7 @@ fn commands_are_found_as_a_shell_would() {
     let mut root = merged();
     root.file("usr/bin/node", 0o755, vec![], "a");
     root.file("app/run", 0o755, vec![], "a");
-    let found = |command: &str| looked_up(&root, command, "/opt/bin:/bin", "/app");
+    let found = |command: &str| container::looked_up(&root, command, "/opt/bin:/bin", "/app");
     assert_eq!(found("node").as_deref(), Some("/bin/node"));
     assert_eq!(found("./run").as_deref(), Some("/app/./run"));
     assert_eq!(found("/x").as_deref(), Some("/x"));

@@ -151,7 +151,13 @@ impl<'a> Unpacker<'a> {
         } else {
             return Err(Refused::Unknown(path));
         };
-        let entry = Entry { mode, owner, node, origin: self.origin.to_owned() };
+        let entry = Entry {
+            mode,
+            owner,
+            modified: id(entry.header().mtime()),
+            node,
+            origin: self.origin.to_owned(),
+        };
         self.put(&path, entry)
     }
 
@@ -233,7 +239,7 @@ impl<'a> Unpacker<'a> {
 }
 
 /// A name without `./` and leading slashes; empty for the root itself.
-pub(super) fn clean(bytes: &[u8]) -> Result<String, Refused> {
+pub(crate) fn clean(bytes: &[u8]) -> Result<String, Refused> {
     let lossy = || String::from_utf8_lossy(&bytes[..bytes.len().min(200)]).into_owned();
     let text = std::str::from_utf8(bytes).map_err(|_| Refused::Name(lossy()))?;
     if text.len() > limits::PATH_BYTES || text.contains('\0') {

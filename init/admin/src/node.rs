@@ -276,7 +276,9 @@ impl Node {
                         return Ok(config);
                     }
                 }
-                FromNode::Output { service, line } => lock(&self.output).add(&service, &line),
+                FromNode::Output { service, lines } => {
+                    lines.iter().for_each(|line| lock(&self.output).add(&service, line));
+                }
                 FromNode::Journal => {
                     *lock(&self.stored) =
                         Some(memory.and_then(|memory| content(memory).ok()).unwrap_or_default());

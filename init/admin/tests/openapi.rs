@@ -158,6 +158,8 @@ fn document() -> Value {
     let order = body_of(&described.json::<api::VolumeOrder>());
     described.post::<()>(api::VOLUME, "Compares, grows or repairs this node's replica.")["requestBody"] =
         order;
+    described.add("post", api::RUN, "A sealed step of `kodo run`.", &bytes)["requestBody"] =
+        sealed.clone();
     let archive =
         described.add("post", api::VOLUME_ARCHIVE, "A sealed step of an export or import.", &bytes);
     archive["requestBody"] = sealed.clone();

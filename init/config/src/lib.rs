@@ -27,7 +27,7 @@ pub use crate::cluster::{BootRange, Cluster};
 pub use crate::diagnostic::{Diagnostic, Severity};
 #[cfg(feature = "seccomp")]
 pub use crate::features::service::seccomp;
-pub use crate::features::service::{recipe, start};
+pub use crate::features::service::{job::Schedule, recipe, start};
 pub use crate::features::{bgp, filter, monitoring};
 pub use crate::shared::changes::{Change, Place, Takes};
 pub use crate::shared::secrets::{Loader, Secret};

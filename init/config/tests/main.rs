@@ -2,6 +2,7 @@
 
 #![allow(clippy::unwrap_used, reason = "a test may fail")]
 
+mod applications;
 mod carried;
 mod cases;
 mod explaining;

@@ -325,7 +325,13 @@ impl<W: Write> Text<'_, W> {
             }
             Event::Failed { resource, failures, threshold } => {
                 self.resource(resource)?;
-                write!(self.out, ": failed ({failures} of {threshold})")
+                match failures > threshold {
+                    true => write!(
+                        self.out,
+                        ": failed ({failures} times; the threshold is {threshold})"
+                    ),
+                    false => write!(self.out, ": failed ({failures} of {threshold})"),
+                }
             }
             Event::Recovered { resource } => {
                 self.resource(resource)?;

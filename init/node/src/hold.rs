@@ -21,6 +21,13 @@ pub(crate) struct Hold {
     wanted: bool,
 }
 
+impl Hold {
+    /// Whether it keeps a service down, or is about to.
+    pub(crate) fn includes(&self, service: ServiceIndex) -> bool {
+        self.wanted && self.services.contains(&service)
+    }
+}
+
 impl Node {
     /// Begins or ends a hold.
     pub(crate) fn hold(&mut self, id: VolumeId, wanted: bool) {

@@ -167,6 +167,8 @@ pub enum Input<'a> {
     Volume(VolumeId, VolumeFacts),
     /// True: stop the services that use this volume, and keep them down. False: start them again.
     Hold(VolumeId, bool),
+    /// An operator's command in the root of this service begins (true) or ends.
+    Run(ServiceId, bool),
     /// Result of [`Output::Fence`]: whether the node is off for certain.
     Fenced(NodeId, bool),
     /// Result of [`Output::QueryPower`]: whether the node is off for certain.

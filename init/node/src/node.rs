@@ -19,6 +19,7 @@ use kodo_resource::volume::{self, Volume};
 use crate::config::{Config, Wire};
 use crate::departure::{Departure, Hindrance, PendingHalt};
 use crate::fact::{Class, EventKind};
+use crate::failure::Attempts;
 use crate::flood::Meter;
 use crate::hold::Hold;
 use crate::io::{
@@ -60,6 +61,9 @@ pub struct Node {
     /// The copies of the volumes here.
     pub(crate) copies: [(CopyStatus, VolumeFacts); limits::VOLUMES],
     pub(crate) holds: [Hold; limits::VOLUMES],
+    /// The number of operators' commands for each service.
+    pub(crate) runs: [u8; limits::SERVICES],
+    pub(crate) attempts: [Attempts; limits::SERVICES],
     pub(crate) gates: [VipGate; limits::VIPS],
     pub(crate) delayed_stops: [Option<DelayedStop>; limits::SERVICES],
     pub(crate) neighbours: Neighbours,
@@ -104,6 +108,8 @@ impl Node {
             volumes: [Volume::default(); limits::VOLUMES],
             copies: Default::default(),
             holds: Default::default(),
+            runs: [0; limits::SERVICES],
+            attempts: [Attempts::default(); limits::SERVICES],
             gates: [VipGate::default(); limits::VIPS],
             delayed_stops: [None; limits::SERVICES],
             neighbours: [[None; limits::PORTS]; kodo_engine::limits::NODES],
@@ -165,6 +171,7 @@ impl Node {
             Input::Copy(volume, copy) => self.copy(volume, copy),
             Input::Volume(volume, facts) => self.volume_facts(volume, facts),
             Input::Hold(volume, wanted) => self.hold(volume, wanted),
+            Input::Run(service, begins) => self.handle_run(service, begins),
             Input::Fenced(node, off) => self.engine.handle_fenced(now, node, off),
             Input::Power(node, off) => self.engine.handle_power(now, node, off),
             Input::Frames(port, frames) => self.handle_frames(port, frames),

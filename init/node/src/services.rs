@@ -73,6 +73,7 @@ impl Node {
         let name = self.service_name(index);
         let text = format_args!("service {name} {exit}");
         self.log.write(self.now, class, text);
+        self.attempts[usize::from(service.0)].handle_exit(exit);
         self.supervisor.handle_exited(self.now, index);
     }
 
@@ -82,6 +83,10 @@ impl Node {
             return;
         };
         self.probes[at] = None;
+        // The node's own kill may have caused a later result.
+        if self.supervisor.services().nth(at).is_some_and(|(.., state)| state != State::Stopping) {
+            self.attempts[at].handle_check(self.now, result.err());
+        }
         let Ok(index) = u8::try_from(at).map(ServiceIndex) else {
             return;
         };
@@ -140,6 +145,9 @@ impl Node {
     pub(crate) fn child(&mut self, event: Event) {
         let service = |index: ServiceIndex| Target::Service(ServiceId(index.0));
         let role = |index: ServiceIndex| Target::Role(ServiceId(index.0));
+        if let Event::Started(index) | Event::Recovered(index) = event {
+            self.attempts[usize::from(index.0)].handle_ready();
+        }
         let (target, report) = match event {
             Event::Started(index) => (service(index), Report::Started),
             Event::Stopped(index) => (service(index), Report::Stopped),
@@ -156,6 +164,13 @@ impl Node {
                 self.log_failure(index, "failed and is restarted in place", why);
                 (service(index), Report::Failed)
             }
+            Event::Parked { service: index, why, was_starting } => {
+                self.log_failure(index, "stays down until `kodo run` ends", why);
+                if !was_starting {
+                    return;
+                }
+                (service(index), Report::Started)
+            }
             Event::Recovered(index) => (service(index), Report::Recovered),
             Event::Busy(index, busy) => return self.log_load(index, busy),
             Event::Promoted(index) => (role(index), Report::Started),
@@ -169,6 +184,10 @@ impl Node {
 
     /// Starts one action of the supervisor, or returns it as an output.
     pub(crate) fn child_action(&mut self, action: Wanted) -> Option<Output> {
+        if let Wanted::Spawn(index, _) = action {
+            self.attempts[usize::from(index.0)].handle_spawn();
+            self.probes[usize::from(index.0)] = None;
+        }
         let (action, patience) = match action {
             Wanted::Spawn(index, cause) => (
                 Action::Spawn(ServiceId(index.0), reason(cause)),
@@ -193,7 +212,10 @@ impl Node {
             }
             Wanted::Probe(index) => {
                 let token = self.requests.token();
-                self.probes[usize::from(index.0)] = Some(token);
+                if self.probes[usize::from(index.0)].replace(token).is_some() {
+                    self.attempts[usize::from(index.0)]
+                        .handle_check(self.now, Some(ProbeError::Timeout));
+                }
                 return Some(Output::Probe(token, ServiceId(index.0)));
             }
         };
@@ -202,17 +224,7 @@ impl Node {
     }
 
     fn log_failure(&mut self, index: ServiceIndex, what: &str, why: FailedWhy) {
-        let why = match why {
-            FailedWhy::Spawn => "it could not be executed",
-            FailedWhy::Exited => "its main process exited",
-            FailedWhy::NotReady => "not ready within its start timeout",
-            FailedWhy::Probe => "its health check failed too often in a row",
-            FailedWhy::Busy => "it showed no sign of work within its `busy_timeout`",
-            FailedWhy::Deposed => {
-                "it had to give up the primary role at once; this is not a failure"
-            }
-            FailedWhy::Role => "its promotion or demotion failed",
-        };
+        let why = self.attempts[usize::from(index.0)].handle_failure(why);
         let name = self.service_name(index);
         let text = format_args!("service {name} {what}: {why}");
         self.log.write(self.now, Class::WARN, text);

@@ -17,7 +17,6 @@ use kodo_processes::balancer::ToBalancer;
 use kodo_processes::dev::{FromDev, ToDev};
 use kodo_processes::loader::{Boot, FromLoader};
 use kodo_processes::net::ToNet;
-use kodo_processes::svc::ToSvc;
 use kodo_processes::{Process, spawn};
 use kodo_settings::image::{PARAMETER, SERVED};
 use kodo_sys::seqpacket::{self, Channel};
@@ -111,7 +110,7 @@ fn boot(
         if processes.runs(Process::Balancer) {
             processes.send(Process::Balancer, &ToBalancer::Setup(balancers.clone()))?;
         }
-        processes.send(Process::Svc, &ToSvc::Setup(plan.duties.services.clone()))
+        processes.send_services(&plan.duties.services)
     };
     set_up().map_err(|error| format!("a helper did not accept its setup: {error}"))?;
     let configured = clock::boottime();

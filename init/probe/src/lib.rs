@@ -173,7 +173,7 @@ async fn exchange(
     let connect = async || TcpStream::connect(address).await.map_err(failed);
     match &target.kind {
         // PID 1 sends these to the svc helper, which can run programs.
-        ProbeKind::Exec(_) | ProbeKind::Agent => Err(ProbeError::Refused),
+        ProbeKind::Exec(_) | ProbeKind::Agent | ProbeKind::Process => Err(ProbeError::Refused),
         ProbeKind::Tcp => connect().await.map(|_| 0),
         ProbeKind::Dns(name) => servers::look_up(address.into(), name.as_deref())
             .await
@@ -182,8 +182,9 @@ async fn exchange(
             .map_err(|_| ProbeError::Text),
         ProbeKind::Http { secure, path, status, body } => {
             let (stream, status, body) = (connect().await?, *status, body.as_deref());
+            let host = target.host.as_deref().unwrap_or("localhost");
             if !secure {
-                return page(stream, ("localhost", path), status, body).await;
+                return page(stream, (host, path), status, body).await;
             }
             let shaken = tls.connect(stream).await;
             let stream = shaken.map_err(|error| match error.kind() {
@@ -193,7 +194,7 @@ async fn exchange(
                 _ => ProbeError::Tls,
             })?;
             *days = tls::days_left(&stream);
-            page(stream, ("localhost", path), status, body).await
+            page(stream, (host, path), status, body).await
         }
     }
 }

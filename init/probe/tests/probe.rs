@@ -69,6 +69,7 @@ impl Pid1 {
         let (child, pid1) = pair();
         let target = |(port, kind): &(u16, ProbeKind)| {
             Some(Target {
+                host: None,
                 proxy: false,
                 port: *port,
                 kind: kind.clone(),
@@ -233,6 +234,7 @@ fn services_change_while_it_runs() {
     let pid1 = Pid1::new(&[answers(b"HTTP/1.1 500 Oh No\r\n\r\n")], 5_000);
     assert_eq!(pid1.verdict(0), Err(ProbeError::Status(500)));
     let well = Target {
+        host: None,
         proxy: false,
         port: answers(b"HTTP/1.1 204 No Content\r\n\r\n"),
         kind: page(None, None),

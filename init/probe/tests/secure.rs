@@ -85,6 +85,7 @@ impl Pid1 {
         let (child, pid1) = pair();
         let target = |port: &u16| {
             Some(Target {
+                host: None,
                 proxy: false,
                 port: *port,
                 kind: ProbeKind::Http {

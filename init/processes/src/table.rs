@@ -154,6 +154,8 @@ macro_rules! table {
                 streamer("connections", "list connections, or delete flows", Network::Admin, Reads::Proc);
             NetTest (diagnosis::net_test::run) =
                 streamer("net-test", "ping, connect or look up a name for an operator", Network::Echo, Reads::Etc);
+            Run (diagnosis::run::run) [diagnosis::run::keys] =
+                streamer("run", "relay the input and output of `kodo run`", Network::None, Reads::Nothing);
         }
     };
 }

@@ -19,6 +19,7 @@ enum Op {
     Stop,
     Promote,
     Reload,
+    Attend(bool),
     /// In order, or at once.
     Demote(bool),
     /// An answer nobody may have asked for.
@@ -46,6 +47,7 @@ fn op() -> impl Strategy<Value = Op> {
         2 => Just(Op::Stop),
         3 => Just(Op::Promote),
         1 => Just(Op::Reload),
+        1 => any::<bool>().prop_map(Op::Attend),
         2 => any::<bool>().prop_map(Op::Demote),
         1 => (kind, any::<bool>()).prop_map(|(kind, ok)| Op::Acted(kind, ok)),
         8 => prop::bool::weighted(0.8).prop_map(Op::Answer),
@@ -175,6 +177,9 @@ impl World {
                     assert!(self.stop_by.is_none(), "{event:?} after a stop");
                     assert!(self.alive, "{event:?} without a process");
                 }
+                Event::Parked { .. } => {
+                    assert!(self.stop_by.is_none() && !self.promoted, "{event:?}");
+                }
                 Event::Failed(..) => {}
             }
         }
@@ -208,6 +213,7 @@ impl World {
 
     fn run(&mut self, op: Op) {
         match op {
+            Op::Attend(yes) => self.supervisor.attend(self.now, WEB, yes),
             Op::Start => {
                 self.stop_by = None;
                 self.supervisor.start(self.now, WEB, 0);

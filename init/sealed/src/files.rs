@@ -86,6 +86,15 @@ impl IdHasher {
     }
 }
 
+/// The modification time of a file with this id, in seconds since 1970: a moment of the years 2022 to
+/// 2026. It is the same on every node, and changes with the content. It is never in the future, because
+/// PHP does not cache such a file.
+#[must_use]
+pub fn modified(id: &Id) -> u32 {
+    const YEAR_2022: u32 = 1_640_995_200;
+    YEAR_2022 + (u32::from_be_bytes([id[0], id[1], id[2], id[3]]) >> 5)
+}
+
 /// Whether a file has the name of a certificate.
 #[must_use]
 pub fn is_certificate(path: &str) -> bool {
@@ -101,39 +110,46 @@ pub struct Unread {
     pub error: io::Error,
 }
 
-/// Reads all files below a directory, in the order of their paths. Follows links.
+/// Reads all files below a directory, in the order of their paths. Follows links. Leaves out
+/// Python's bytecode, which is valid only with the file times of this host.
 ///
 /// # Errors
 /// For anything that is neither a file nor a directory, has a name that is not UTF-8, or cannot be
 /// read.
 pub fn read(directory: &Path) -> Result<Vec<File>, Unread> {
+    read_as(directory, "")
+}
+
+/// Like [`read`], for a file or directory that gets the path `name`.
+///
+/// # Errors
+/// As [`read`].
+pub fn read_as(source: &Path, name: &str) -> Result<Vec<File>, Unread> {
     let mut files = Vec::new();
-    gather(directory, "", &mut files)?;
+    gather(source, name.to_owned(), &mut files)?;
     files.sort_unstable_by(|one, other| one.path.cmp(&other.path));
     Ok(files)
 }
 
-fn gather(directory: &Path, below: &str, files: &mut Vec<File>) -> Result<(), Unread> {
-    let unread = |path: &Path| {
-        let path = path.to_owned();
-        move |error| Unread { path, error }
-    };
-    for entry in std::fs::read_dir(directory).map_err(unread(directory))? {
-        let path = entry.map_err(unread(directory))?.path();
-        let why = |text: &str| unread(&path)(io::Error::other(text));
-        let name = path.file_name().and_then(|name| name.to_str());
-        let name = format!("{below}{}", name.ok_or_else(|| why("its name is not UTF-8"))?);
-        let meta = std::fs::metadata(&path).map_err(unread(&path))?;
-        if meta.is_dir() {
-            gather(&path, &format!("{name}/"), files)?;
-        } else if meta.is_file() {
-            files.push(File {
-                path: name,
-                mode: 0o644 | (meta.permissions().mode() & 0o111),
-                content: std::fs::read(&path).map_err(unread(&path))?,
-            });
-        } else {
-            return Err(why("it is neither a file nor a directory"));
+/// Adds the file or directory at `path`, as `name`.
+fn gather(path: &Path, name: String, files: &mut Vec<File>) -> Result<(), Unread> {
+    let unread = |error| Unread { path: path.to_owned(), error };
+    let meta = std::fs::metadata(path).map_err(unread)?;
+    if meta.is_file() && !name.is_empty() {
+        let content = std::fs::read(path).map_err(unread)?;
+        files.push(File { path: name, mode: 0o644 | (meta.permissions().mode() & 0o111), content });
+        return Ok(());
+    }
+    if !meta.is_dir() && !meta.is_file() {
+        return Err(unread(io::Error::other("it is neither a file nor a directory")));
+    }
+    for entry in std::fs::read_dir(path).map_err(unread)? {
+        let path = entry.map_err(unread)?.path();
+        match path.file_name().and_then(|own| own.to_str()) {
+            None => return Err(Unread { path, error: io::Error::other("its name is not UTF-8") }),
+            Some("__pycache__") => {}
+            Some(own) if name.is_empty() => gather(&path, own.to_owned(), files)?,
+            Some(own) => gather(&path, format!("{name}/{own}"), files)?,
         }
     }
     Ok(())

@@ -11,6 +11,7 @@ pub mod bundle;
 pub mod cipher;
 pub mod files;
 pub mod manifest;
+pub mod run;
 mod seal;
 pub mod slot;
 pub mod transfer;

@@ -1,4 +1,6 @@
-//! A service's user, limits, signals and kind of health check.
+//! A service's user, limits, signals, jobs and kind of health check.
+
+use core::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
@@ -74,4 +76,19 @@ pub enum ProbeKind {
     Agent,
     /// Sends a DNS query by UDP. With a name, the lookup must succeed.
     Dns(Option<String>),
+    /// There is no check: a worker is healthy while its process runs.
+    Process,
+}
+
+/// A command that runs in a service's root at scheduled times.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Job {
+    /// Its name, unique within the service.
+    pub name: String,
+    /// Its times, in crontab syntax.
+    pub schedule: String,
+    /// The program and its arguments.
+    pub command: Vec<String>,
+    /// The time after which it is stopped.
+    pub timeout: Duration,
 }

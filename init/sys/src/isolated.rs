@@ -22,8 +22,6 @@ use crate::root::{self, Home};
 use crate::seccomp::Filter;
 use crate::{Result, confine, open, unless};
 
-/// Bytes of a program's output that are kept.
-const OUTPUT: usize = 64 << 10;
 /// The directory of the host over which the root is mounted, in the child's namespace only.
 const MOUNT_POINT: &CStr = c"/tmp";
 /// As on a node, a program may bind an address that the machine does not have yet.
@@ -77,6 +75,8 @@ pub struct Isolated<'a> {
     pub filter: &'a Filter,
     /// It is killed after this time.
     pub time_limit: Duration,
+    /// Bytes at the end of its output that are kept.
+    pub output_limit: usize,
 }
 
 /// How a program ended.
@@ -124,7 +124,8 @@ impl Isolated<'_> {
         .start_in(namespaces, &|| self.enter(&prepared))?;
         drop(writer);
         let mut output = Vec::new();
-        let finished = read_until(&reader, Instant::now() + self.time_limit, &mut output);
+        let finished =
+            read_until(&reader, Instant::now() + self.time_limit, self.output_limit, &mut output);
         let has_exited = matches!(finished, Ok(true))
             && is_readable(&child.pidfd, Instant::now() + self.time_limit).unwrap_or(false);
         // It is the first process of its namespace, so all others end with it.
@@ -253,16 +254,21 @@ fn is_readable(source: &crate::OwnedFd, deadline: Instant) -> Result<bool> {
     Ok(retry_on_intr(|| poll(&mut [PollFd::new(source, PollFlags::IN)], Some(&left)))? > 0)
 }
 
-/// Reads a pipe into `output`, which keeps only the last [`OUTPUT`] bytes. Returns true at the end
+/// Reads a pipe into `output`, which keeps only the last `limit` bytes. Returns true at the end
 /// of the pipe, and false if the deadline comes first.
-fn read_until(pipe: &crate::OwnedFd, deadline: Instant, output: &mut Vec<u8>) -> Result<bool> {
+fn read_until(
+    pipe: &crate::OwnedFd,
+    deadline: Instant,
+    limit: usize,
+    output: &mut Vec<u8>,
+) -> Result<bool> {
     let mut buffer = [0; 4096];
     while is_readable(pipe, deadline)? {
         match retry_on_intr(|| rustix::io::read(pipe, &mut buffer))? {
             0 => return Ok(true),
             length => output.extend_from_slice(&buffer[..length]),
         }
-        output.drain(..output.len().saturating_sub(OUTPUT));
+        output.drain(..output.len().saturating_sub(limit));
     }
     Ok(false)
 }

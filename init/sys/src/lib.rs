@@ -18,6 +18,7 @@ pub mod conntrack;
 pub mod counting;
 pub mod delays;
 pub mod disk;
+pub mod durable;
 pub mod efi;
 pub mod ethtool;
 pub mod filter;

@@ -1,6 +1,6 @@
 //! Mounts pseudo file systems and volumes, and measures how full a file system is.
 
-use std::ffi::CString;
+use std::ffi::{CStr, CString};
 use std::path::Path;
 
 use rustix::io::Errno;
@@ -31,9 +31,21 @@ pub fn mount(kind: &str, target: &Path, options: &str, guard: Guard) -> Result<(
 
 /// Mounts the file system of a block device: no set-uid, no devices. May block for as long as the
 /// disk does.
-pub fn mount_device(device: &Path, kind: &str, target: &Path) -> Result<()> {
-    let flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOATIME;
-    Ok(rustix::mount::mount(device, target, kind, flags, None)?)
+pub fn mount_device(
+    device: &Path,
+    kind: &str,
+    target: &Path,
+    options: &CStr,
+    syncs_directories: bool,
+) -> Result<()> {
+    let mut flags = MountFlags::NOSUID | MountFlags::NODEV | MountFlags::NOATIME;
+    flags.set(MountFlags::DIRSYNC, syncs_directories);
+    Ok(rustix::mount::mount(device, target, kind, flags, options)?)
+}
+
+/// Mounts a directory over itself. Files can then be neither renamed nor linked across its border.
+pub fn bind_to_itself(directory: &Path) -> Result<()> {
+    Ok(rustix::mount::mount_bind(directory, directory)?)
 }
 
 /// Unmounts a file system, after everything was written. If none is mounted there, that is success.

@@ -65,6 +65,13 @@ pub struct Child {
 }
 
 impl Child {
+    /// Kills it, and all other processes in its own root.
+    pub fn kill(&mut self) {
+        self.first = None;
+        // This fails only if the process is gone.
+        let _ = signal(&self.pidfd, Send::Kill);
+    }
+
     /// Kills it and waits for its end, for a parent that does not use [`reap_any`].
     pub fn end(self) {
         let first = self.first.as_ref().map(|first| &first.0);
@@ -469,8 +476,14 @@ pub fn inherited(number: RawFd) -> Result<OwnedFd> {
 /// A close-on-exec pipe whose reading end never blocks. `owner` becomes its owner, because only the
 /// owner can open it again by a name such as `/dev/stdout`.
 pub fn pipe(owner: u32) -> Result<(OwnedFd, OwnedFd)> {
-    let (reader, writer) = pipe_with(PipeFlags::CLOEXEC)?;
+    let (reader, writer) = blocking_pipe(owner)?;
     rustix::io::ioctl_fionbio(&reader, true)?;
+    Ok((reader, writer))
+}
+
+/// Like [`pipe`], but both ends block.
+pub fn blocking_pipe(owner: u32) -> Result<(OwnedFd, OwnedFd)> {
+    let (reader, writer) = pipe_with(PipeFlags::CLOEXEC)?;
     let owner = rustix::process::Uid::from_raw(owner);
     rustix::fs::fchown(&writer, Some(owner), None)?;
     Ok((reader, writer))

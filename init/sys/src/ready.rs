@@ -20,6 +20,15 @@ pub const VARIABLE: &str = "NOTIFY_SOCKET";
 /// Bytes of a message that are read. `READY=1` is at or near its beginning.
 const MESSAGE: usize = 4096;
 
+/// Reports that this process is ready, to the [`Listener`] that its environment names.
+pub fn notify() -> Result<()> {
+    let name = std::env::var(VARIABLE).unwrap_or_default();
+    let address = SocketAddrUnix::new_abstract_name(name.trim_start_matches('@').as_bytes())?;
+    let socket = std::os::unix::net::UnixDatagram::unbound()?;
+    rustix::net::sendto(&socket, b"READY=1", rustix::net::SendFlags::empty(), &address)?;
+    Ok(())
+}
+
 /// The socket for one program.
 #[derive(Debug)]
 pub struct Listener {

@@ -196,7 +196,7 @@ impl Prepared {
             rustix::mount::mount_remount(at, still, c"")?;
         }
         if let Some((directory, at)) = &self.shown {
-            rustix::mount::mount_bind(directory, at)?;
+            rustix::mount::mount_bind_recursive(directory, at)?;
         }
         // Without a volume nothing is mounted there.
         let _ = rustix::mount::unmount(&self.hidden, UnmountFlags::DETACH);

@@ -85,9 +85,9 @@ pub fn main() -> ExitCode {
         return agent(role, &program, &arguments);
     }
     if start::is_asked(&program) {
-        let Err(why) = start::run(&arguments);
-        eprintln!("before_start: {why}");
-        return ExitCode::FAILURE;
+        let Err((status, why)) = start::run(&arguments);
+        eprintln!("{why}");
+        return ExitCode::from(status);
     }
     if program == helpers::volume::KERNEL {
         return helpers::volume::ask(&arguments);

@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use kodo_config::cluster::TlsMode;
 use kodo_config::cluster::{self, Agent, Cluster, Node, ProbeKind, Root, Service, ServiceKind};
-use kodo_config::start::{COMMON_FILTER, Identity, Start};
+use kodo_config::start::{COMMON_FILTER, FIRST_USER, Identity, Start};
 use kodo_node::ServiceSlots;
 use kodo_node::io::{Line, Port, ServiceId};
 use kodo_processes::balancer::BalancerSetup;
@@ -32,8 +32,6 @@ use crate::start;
 
 /// The state partition of every `kodo.img`.
 const STATE_PARTITION: &str = "kodo-state";
-/// User id of the first service. The children's ids are lower.
-const FIRST_SERVICE_ID: u32 = 200;
 
 /// A position as an id, which is one byte. The file's limits are far below 256.
 fn id(position: usize) -> u8 {
@@ -105,7 +103,7 @@ pub(crate) fn duties(
         cluster.services.get(slot?)
     };
     let services = (0..config.supervisor.services.len()).map(numbered);
-    let ids = FIRST_SERVICE_ID..;
+    let ids = FIRST_USER..;
     let setups = ids.zip(services.clone()).map(|(id, known)| {
         known.map(|known| service(cluster, node, known, starts, id)).transpose()
     });
@@ -166,6 +164,7 @@ fn service(
         before_stop: Vec::new(),
         probe: Vec::new(),
         notifies: false,
+        jobs: service.jobs.clone(),
     };
     match &service.kind {
         ServiceKind::Builtin => Ok(builtin(cluster, service, common)),
@@ -215,19 +214,23 @@ fn rooted(
     let known = starts.get(&service.name);
     let known = known.ok_or("the image has no root for it; build the image anew")?;
     let launch = service.launch(known)?;
+    let is_prepared = root.agent.is_none()
+        && !(root.before_start.is_empty() && root.layout.persistent.is_empty());
     let (program, arguments) = match &root.agent {
         Some(agent) => (Agent::RUNNER.to_owned(), runner(cluster, service, agent)),
-        None if root.before_start.is_empty() => (launch.command, launch.arguments),
+        None if !is_prepared => (launch.command, launch.arguments),
         None => {
-            let arguments = start::arguments(&root.before_start, &launch.arguments);
+            let arguments = start::arguments(!root.notifies, &root.before_start, &launch.arguments);
             (Root::STARTER.to_owned(), arguments)
         }
     };
     let probe = match &service.probe.kind {
         ProbeKind::Exec(command) => command.clone(),
-        ProbeKind::Tcp | ProbeKind::Http { .. } | ProbeKind::Dns(_) | ProbeKind::Agent => {
-            Vec::new()
-        }
+        ProbeKind::Tcp
+        | ProbeKind::Http { .. }
+        | ProbeKind::Dns(_)
+        | ProbeKind::Agent
+        | ProbeKind::Process => Vec::new(),
     };
     Ok(ServiceSetup {
         program,
@@ -235,6 +238,7 @@ fn rooted(
         root: Some(RootSetup {
             directory: format!("/srv/{}", service.name),
             writable: root.writable.clone(),
+            writable_size: root.layout.writable_size,
             environment: launch.environment,
             watches_certificates: service.proxies_of.is_none(),
             stays_near_nic: service.proxies_of.is_some()
@@ -247,7 +251,7 @@ fn rooted(
         filter: root.filter(&service.name),
         before_stop: root.before_stop.clone(),
         probe,
-        notifies: root.notifies,
+        notifies: root.notifies || is_prepared,
         ..common
     })
 }
@@ -299,6 +303,7 @@ fn target(service: &Service) -> Target {
     Target {
         port: service.port,
         kind: service.probe.kind.clone(),
+        host: service.probe.host.clone(),
         timeout: service.probe.timeout,
         proxy: service.proxies_of.is_some(),
     }
@@ -334,7 +339,7 @@ mod tests {
         assert_eq!(root.writable, ["/run/apache2"]);
         let who = &pages.identity;
         assert_eq!((who.user, who.group, &who.groups[..]), (33, 34, &[4][..]));
-        assert_eq!(balancer.identity, Identity::alone(FIRST_SERVICE_ID + 1));
+        assert_eq!(balancer.identity, Identity::alone(FIRST_USER + 1));
         assert_eq!((pages.low_port, balancer.low_port), (true, false));
         let common = Some(COMMON_FILTER.to_owned());
         assert_eq!((&pages.filter, &balancer.filter), (&common, &common));

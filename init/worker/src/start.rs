@@ -1,41 +1,86 @@
-//! Runs a service's `before_start` program and then becomes the service itself.
+//! Prepares a start inside a service's root, and then becomes the service, a job or an operator's command.
 //!
-//! So both have the same memory, mounts and limits. If the first program fails, this process ends,
-//! and the svc helper sees a failed start.
+//! It fills the persistent directories and runs `before_start`, with the memory, mounts and limits of
+//! the service. If that fails, this process ends, and the svc helper sees a failed start.
+
+mod seed;
 
 use std::convert::Infallible;
+use std::io::ErrorKind;
 use std::os::unix::process::CommandExt;
+use std::path::Path;
 use std::process::Command;
+use std::sync::mpsc::{RecvTimeoutError, channel};
+use std::time::Duration;
 
-use kodo_config::cluster::Root;
+use kodo_config::cluster::{Layout, Root};
+use kodo_sys::ready;
+
+/// A hook that takes longer is mentioned in the output, which explains a start timeout.
+const SLOW: Duration = Duration::from_secs(3);
 
 /// Whether this process was started for that, by the name of its program.
 pub(crate) fn is_asked(program: &str) -> bool {
     program == Root::STARTER
 }
 
-/// The arguments for [`run`], starting with the name of this program: the number of words of the
-/// first program, these words, and those of the service.
-pub(crate) fn arguments(first: &[String], service: &[String]) -> Vec<String> {
-    let own = [Root::STARTER.to_owned(), first.len().to_string()];
-    own.iter().chain(first).chain(service).cloned().collect()
+/// The arguments for [`run`], starting with the name of this program. With `notifies`, it reports the end
+/// of the preparation in place of the service, so that no health check comes earlier.
+pub(crate) fn arguments(notifies: bool, hook: &[String], program: &[String]) -> Vec<String> {
+    let own = [Root::STARTER.to_owned(), notifies.to_string(), hook.len().to_string()];
+    own.iter().chain(hook).chain(program).cloned().collect()
 }
 
-/// Runs the first program, then replaces this process by the service.
-pub(crate) fn run(arguments: &[String]) -> Result<Infallible, String> {
-    let count = arguments.first().and_then(|count| count.parse().ok());
-    let programs = count.and_then(|count| arguments[1..].split_at_checked(count));
-    let Some(([first, words @ ..], [service, rest @ ..])) = programs else {
-        return Err("it runs what is before a service, and then the service".to_owned());
+/// Returns only after a failure, with the exit status that a shell would have.
+pub(crate) fn run(arguments: &[String]) -> Result<Infallible, (u8, String)> {
+    let parsed = || {
+        let ([notifies, count], rest) = arguments.split_first_chunk()?;
+        Some((notifies.parse::<bool>().ok()?, rest.split_at_checked(count.parse().ok()?)?))
     };
-    let ended = Command::new(first).args(words).status();
-    match ended {
-        Ok(status) if status.success() => {}
-        Ok(status) => return Err(format!("{first} failed: {status}")),
-        Err(error) => return Err(format!("{first} cannot be run: {error}")),
+    let Some((notifies, (hook, [program, rest @ ..]))) = parsed() else {
+        return Err((1, "there is no program to run".to_owned()));
+    };
+    for directory in std::fs::read_to_string(Layout::SEED_LIST).unwrap_or_default().lines() {
+        let filled =
+            seed::fill(Path::new(&format!("{}{directory}", Layout::SEEDS)), Path::new(directory));
+        filled
+            .map_err(|error| (1, format!("persistent: {directory} cannot be filled: {error}")))?;
     }
-    let error = Command::new(service).args(rest).exec();
-    Err(format!("{service} cannot be run: {error}"))
+    run_hook(hook).map_err(|why| (1, format!("before_start: {why}")))?;
+    let mut command = Command::new(program);
+    if notifies {
+        ready::notify().map_err(|error| (1, format!("the node cannot be notified: {error}")))?;
+        command.env_remove(ready::VARIABLE);
+    }
+    let error = command.args(rest).exec();
+    Err((
+        if error.kind() == ErrorKind::NotFound { 127 } else { 126 },
+        format!("{program} cannot be run: {error}"),
+    ))
+}
+
+fn run_hook(hook: &[String]) -> Result<(), String> {
+    let [program, words @ ..] = hook else { return Ok(()) };
+    let (running, end) = channel::<()>();
+    let ended = std::thread::scope(|scope| {
+        // Without a thread, only these lines are missing.
+        let _ = std::thread::Builder::new().spawn_scoped(scope, move || {
+            if end.recv_timeout(SLOW) == Err(RecvTimeoutError::Timeout) {
+                eprintln!(
+                    "before_start: {program} is still running, which counts against `start_timeout`"
+                );
+                let _ = end.recv();
+                eprintln!("before_start: {program} has ended");
+            }
+        });
+        let _running = running;
+        Command::new(program).args(words).status()
+    });
+    match ended {
+        Ok(status) if status.success() => Ok(()),
+        Ok(status) => Err(format!("{program} failed: {status}")),
+        Err(error) => Err(format!("{program} cannot be run: {error}")),
+    }
 }
 
 #[cfg(test)]
@@ -49,17 +94,25 @@ mod tests {
     #[test]
     fn a_service_does_not_begin_where_what_is_before_it_fails() {
         let told = |first: &str| {
-            let all = arguments(&words(first), &words("/does/not/exist --port 80"));
-            run(&all[1..]).unwrap_err()
+            let all = arguments(false, &words(first), &words("/does/not/exist --port 80"));
+            run(&all[1..]).unwrap_err().1
         };
-        assert_eq!(told("/bin/false now"), "/bin/false failed: exit status: 1");
-        assert!(told("/no/such/program").starts_with("/no/such/program cannot be run: "));
+        assert_eq!(told("/bin/false now"), "before_start: /bin/false failed: exit status: 1");
+        assert!(
+            told("/no/such/program").starts_with("before_start: /no/such/program cannot be run: ")
+        );
         assert!(told("/bin/true").starts_with("/does/not/exist cannot be run: "));
     }
 
     #[test]
     fn what_is_not_understood_runs_nothing() {
-        for text in ["", "x /bin/true /bin/true", "0 /bin/true", "1 /bin/true", "9 a b"] {
+        for text in [
+            "",
+            "false x /bin/false /bin/false",
+            "0 /bin/false",
+            "false 1 /bin/false",
+            "false 9 a b",
+        ] {
             assert!(run(&words(text)).is_err(), "{text}");
         }
     }

@@ -107,6 +107,10 @@ impl Session {
         match command {
             Command::Help(about) => said = help::text(about.as_deref()),
             Command::Status => said = self.board().snapshot(lab).to_string(),
+            Command::Nodes => {
+                let apis = lab.boot().nodes.keys().filter_map(|node| lab.admin(node).ok());
+                said = Vec::from_iter(apis.map(|api| api.address().to_string())).join(",") + "\n";
+            }
             Command::Cables => {
                 said = lab.wire().cables().iter().map(cable_text).collect();
                 for part in Part::words(&lab.wire().parts()) {

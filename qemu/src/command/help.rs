@@ -6,6 +6,7 @@ use strsim::levenshtein;
 pub(crate) const COMMANDS: &[(&str, &str)] = &[
     ("status", "nodes, paths, VIP, client and faults at a glance"),
     ("cables", "cables with their faults and counters"),
+    ("nodes", "the addresses of the nodes' APIs on this host, for KODO_NODE"),
     ("power on|off|reset|button NODE|all", "a machine's power; `button` asks it to shut down"),
     ("reset NODE", "press the reset button"),
     ("nmi NODE", "send a non-maskable interrupt"),

@@ -65,6 +65,8 @@ pub(crate) enum Command {
     Help(Option<String>),
     Status,
     Cables,
+    /// Prints the addresses of the nodes' APIs on this host.
+    Nodes,
     /// Switches one machine; `None` for all machines.
     Power(Switch, Option<String>),
     Heat(String, u8),
@@ -153,6 +155,7 @@ impl<'a> Words<'a> {
             "help" | "?" => Command::Help(self.optional().map(str::to_owned)),
             "status" => Command::Status,
             "cables" => Command::Cables,
+            "nodes" => Command::Nodes,
             "power" => {
                 let switch = match self.word("on, off, reset or button")? {
                     "on" => Switch::On,

@@ -56,6 +56,11 @@ pub const DATABASE: Cluster = Cluster::of("database.toml", None).serving(&[5432]
 /// MariaDB on a mirrored volume.
 pub const MARIADB: Cluster = Cluster::of("mariadb.toml", None).serving(&[3306]);
 
+/// WordPress with MariaDB.
+pub const WORDPRESS: Cluster = Cluster::of("wordpress/cluster.toml", None);
+/// Django with PostgreSQL.
+pub const DJANGO: Cluster = Cluster::of("django/cluster.toml", None);
+
 /// A pair with a witness.
 pub const WITNESS: Cluster = Cluster::of("witness.toml", None);
 
@@ -213,6 +218,16 @@ pub fn boot_json(cluster: Cluster) -> PathBuf {
     // Named after the cluster, so that another process puts no other image in its place.
     let name = format!("{:016x}", BuildHasherDefault::<DefaultHasher>::new().hash_one(cluster));
     let make = || {
+        if let Some((directory, _)) = cluster.file.split_once('/') {
+            let files =
+                kodo_config::files::read(&workspace().join("image/examples").join(directory));
+            for file in files.expect("the example's files") {
+                let path = workspace().join("target/lab").join(&name).join(file.path);
+                std::fs::create_dir_all(path.with_file_name(""))
+                    .and_then(|()| std::fs::write(path, file.content))
+                    .expect("a copy");
+            }
+        }
         make(programs(), &name, &text(cluster), |request| {
             if cluster.tuned {
                 request.kernel = Source::Tuned;

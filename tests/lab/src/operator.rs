@@ -70,15 +70,17 @@ impl Story {
 
     /// Runs `kodo WORDS` for all nodes of the scenario.
     pub fn kodo(&self, words: &[&str]) -> Told {
+        self.run_kodo(&mut self.kodo_command(words))
+    }
+
+    /// That command, before it is started.
+    pub fn kodo_command(&self, words: &[&str]) -> Command {
         let nodes = self.nodes().into_iter();
         let places = nodes.map(|node| self.admin(&node).address().to_string());
         let places: Vec<String> = places.collect();
-        self.run_kodo(
-            Command::new(command())
-                .args(words)
-                .env("KODO_NODE", places.join(","))
-                .env("KODO_TOKEN", TOKEN),
-        )
+        let mut kodo = Command::new(command());
+        kodo.args(words).env("KODO_NODE", places.join(",")).env("KODO_TOKEN", TOKEN);
+        kodo
     }
 
     /// Reboots a node by `kodo halt`.

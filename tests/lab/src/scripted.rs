@@ -48,8 +48,13 @@ impl Scripted {
         own.file(NAME, 0o755, init.into_bytes(), NAME);
         let shell = || -> kodo_image::Result<Vec<u8>> {
             let (packages, keep) = (&["busybox-static".to_owned()], &Patterns::new(&[])?);
-            let wanted =
-                debian::Wanted { packages, keep, command: "/usr/bin/busybox", overlay: &own };
+            let wanted = debian::Wanted {
+                whole: &[],
+                packages,
+                keep,
+                command: "/usr/bin/busybox",
+                overlay: &own,
+            };
             let (root, _) = debian::root(&wanted, &Repository::user()?, &mut Silent)?;
             Ok([root.to_cpio()?, own.to_cpio()?].concat())
         };

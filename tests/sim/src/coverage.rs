@@ -30,7 +30,7 @@ macro_rules! marked {
 
 marked! { Input<'_>:
     Packet Serial PortReady PortGone Carrier LineReady Done Exited Probed Examined Copy Volume
-    Hold Fenced Operator Stage Watchdog Health StateFound StateWritten StateGone Gate Speaker
+    Hold Run Fenced Operator Stage Watchdog Health StateFound StateWritten StateGone Gate Speaker
     Servers HelperLost Note Timer PowerButton Power Frames
 }
 marked! { Output:

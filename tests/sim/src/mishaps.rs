@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use kodo_engine::surface::{Health, Level};
 use kodo_node::fact::{Class, EventKind};
-use kodo_node::io::{Input, Port, Speaker, VolumeFacts, VolumeId};
+use kodo_node::io::{Input, Port, ServiceId, Speaker, VolumeFacts, VolumeId};
 
 use crate::cluster::LAN_PORT;
 use crate::plan::Mishap;
@@ -41,6 +41,8 @@ impl World {
             Mishap::Export => {
                 self.step(id, Input::Volume(VolumeId(0), VolumeFacts::default()));
                 self.step(id, Input::Hold(VolumeId(0), true));
+                // An operator's command waits for the end of the export.
+                self.step(id, Input::Run(ServiceId(0), true));
             }
             Mishap::PowerButton => self.step(id, Input::PowerButton),
             Mishap::Update => {
@@ -61,7 +63,10 @@ impl World {
             }
             Mishap::DiskVanishes => self.start_disk(id),
             Mishap::PortVanishes => self.report_happening(id, Happening::PortReady(LAN_PORT)),
-            Mishap::Export => self.step(id, Input::Hold(VolumeId(0), false)),
+            Mishap::Export => {
+                self.step(id, Input::Hold(VolumeId(0), false));
+                self.step(id, Input::Run(ServiceId(0), false));
+            }
             Mishap::HelperDies | Mishap::Heat | Mishap::PowerButton | Mishap::Update => {}
         }
     }

@@ -9,6 +9,7 @@ const COUNT: usize = 1;
 /// program that only `lab-long` installs.
 const TOO_LONG: &[&str] = &[
     "acme::",
+    "applications::",
     "busy::",
     "database::",
     "diagnosis::capture_of",
@@ -31,6 +32,7 @@ const TOO_LONG: &[&str] = &[
     "resizing::",
     "rotation::",
     "routed::active",
+    "runs::",
     "shared::",
     "stalls::",
     "suites::",

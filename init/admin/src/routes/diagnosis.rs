@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use axum::extract::DefaultBodyLimit;
 use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Extension, Router};
@@ -12,17 +13,17 @@ use kodo_engine::surface::Level;
 use kodo_node::fact::Class;
 use kodo_processes::Process;
 use kodo_processes::admin::ToNode;
-use kodo_processes::streams::{CaptureTask, ConnectionsTask};
+use kodo_processes::streams::{CaptureTask, ConnectionsTask, RunTask};
 
 use crate::app::App;
 use crate::http::reply::Failure;
 use crate::http::serve::Transport;
 use crate::limits;
-use crate::routes::Posted;
 use crate::routes::net;
 use crate::routes::observe::{Parameters, bad_request};
 use crate::routes::processes;
 use crate::routes::stream::Reader;
+use crate::routes::{Posted, Sealed};
 
 const JSON_LINES: &str = "application/jsonl";
 
@@ -32,6 +33,7 @@ pub(crate) fn routes() -> Router<Arc<App>> {
         .route(api::CONNECTIONS, get(connections))
         .route(api::CONNECTIONS_DELETE, post(delete))
         .route(api::NET_TEST, post(net_test))
+        .route(api::RUN, post(run).layer(DefaultBodyLimit::max(kodo_sealed::run::LARGEST)))
         .route(api::PROCESSES, get(processes::show))
 }
 
@@ -88,6 +90,17 @@ async fn capture(
     log_command(&reader, format!("capture on {} {}", names(&links), request.expression)).await;
     let task = CaptureTask { request, links, api_port: reader.app.config().port };
     reader.answer(Process::Capture, &task, "application/x-pcapng").await
+}
+
+/// Passes a request of `kodo run` on. This process can neither open it nor read the answer.
+async fn run(mut reader: Reader, Sealed(request): Sealed) -> Result<Response, Failure> {
+    let memory = kodo_channel::memory::share(&request);
+    reader.attached =
+        Some(memory.map_err(|error| {
+            Failure::new(ErrorCode::Unavailable, error.to_string(), "try again")
+        })?);
+    let task = RunTask { operator: reader.token.name.to_string() };
+    reader.answer(Process::Run, &task, "application/octet-stream").await
 }
 
 /// Checks a client's selection, and turns it into a task that lists those connections.

@@ -76,12 +76,25 @@ impl Reader {
             match offered {
                 Ok((Begin::Accepted, channel)) => {
                     let (parts, body) = mpsc::channel(1);
-                    tokio::spawn(timeout(kodo_api::LONGEST_STREAM, self.relay(channel, parts)));
+                    let limit = if process == Process::Run {
+                        kodo_api::LONGEST_RUN
+                    } else {
+                        kodo_api::LONGEST_STREAM
+                    };
+                    tokio::spawn(timeout(limit, self.relay(channel, parts)));
                     return Ok(([(header::CONTENT_TYPE, content_type)], Body::new(Relayed(body)))
                         .into_response());
                 }
                 Ok((Begin::Refused(why), _)) => {
                     return Err(Failure::new(ErrorCode::Invalid, why, "see `kodo log --kernel`"));
+                }
+                Ok((Begin::WrongKey, _)) => {
+                    let why = "the request is not sealed with this cluster's key";
+                    return Err(Failure::new(
+                        ErrorCode::Forbidden,
+                        why,
+                        "--cluster with the file and the key that the nodes have",
+                    ));
                 }
                 Ok((Begin::Busy, _)) => is_busy = true,
                 Err(_) => {}

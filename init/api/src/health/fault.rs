@@ -24,7 +24,12 @@ impl Fault {
         let line = |text: &str, bytes| {
             text[..text.floor_char_boundary(bytes)].replace(char::is_control, " ")
         };
-        Fault { reason, subject: line(subject, 64), cause: line(cause, 200) }
+        let has_output = matches!(reason, Reason::ServiceFailing | Reason::JobFailed);
+        Fault {
+            reason,
+            subject: line(subject, 72),
+            cause: line(cause, if has_output { 640 } else { 200 }),
+        }
     }
 
     /// Whether it has this reason and subject.
@@ -40,6 +45,8 @@ impl Fault {
         match self.reason {
             Reason::Bmc => format!("the BMCs of {subject} answer again"),
             Reason::DirectoryFull => format!("service {subject}: no directory is full any more"),
+            Reason::ServiceFailing => format!("service {subject}: its failure is cleared"),
+            Reason::JobFailed => format!("job {subject}: its failure is cleared"),
             Reason::Setup => format!("{subject}: the setup error is cleared"),
             reason => format!("the problem `{}` has ended", reason.word()),
         }
@@ -74,6 +81,8 @@ impl fmt::Display for Fault {
                 f,
                 "no kernel gate: {cause}; if the node hangs, it answers for its VIPs until its watchdog fires"
             ),
+            Reason::ServiceFailing => write!(f, "service {subject} does not run: {cause}"),
+            Reason::JobFailed => write!(f, "job {subject} has failed: {cause}"),
             Reason::Setup => write!(f, "cannot set up {subject}: {cause}"),
             Reason::BootDisk => write!(f, "cannot write GRUB's settings: {cause}"),
             _ => f.write_str(cause),

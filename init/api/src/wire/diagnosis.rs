@@ -13,6 +13,10 @@ pub const CONNECTIONS: &str = "/v1/connections";
 pub const CONNECTIONS_DELETE: &str = "/v1/connections/delete";
 /// `POST`: a [`NetTest`]. Answers with a stream of [`Line`]s, each with an [`Attempt`].
 pub const NET_TEST: &str = "/v1/net/test";
+/// `POST`: a sealed request of `kodo run`. The first one is answered with a stream of sealed events.
+pub const RUN: &str = "/v1/run";
+/// The longest time of such a stream.
+pub const LONGEST_RUN: Duration = Duration::from_secs(24 * 3600);
 /// `GET`: [`Processes`].
 pub const PROCESSES: &str = "/v1/processes";
 /// The longest life of a stream.

@@ -125,6 +125,10 @@ reasons! {
     GroupDown "group-down" Critical Cluster,
     /// A service is down while it is restarted, or during an export or import.
     GroupUnsettled "group-unsettled" Warning OneNode,
+    /// A service does not start on this node, or has failed too often.
+    ServiceFailing "service-failing" Warning OneNode,
+    /// The last run of a scheduled job has failed.
+    JobFailed "job-failed" Warning OneNode,
     /// A group runs on too few nodes.
     TooFewClones "too-few-clones" Warning Cluster,
     /// A group may not run on the node `peer`.

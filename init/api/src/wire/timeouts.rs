@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use crate::{
     CAPTURE, CONNECTIONS, CONNECTIONS_DELETE, FILE, FILE_DIFF, FILES_OFFER, IMAGE_DIFF, NET_TEST,
+    RUN,
 };
 
 /// The most time that a request gets beyond its usual limit. A busy node gives transfers and the check
@@ -30,6 +31,7 @@ pub fn extra_time(path: &str, bytes: usize) -> Duration {
         CONNECTIONS,
         CONNECTIONS_DELETE,
         NET_TEST,
+        RUN,
     ];
     match starts_process.contains(&path) {
         true => MOST_EXTRA_TIME,

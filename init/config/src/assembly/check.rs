@@ -22,7 +22,7 @@ use crate::features::node::network::{paths, routes};
 use crate::features::node::{self, Nodes, disks};
 use crate::features::proxy::{self, acme, service};
 use crate::features::quorum::{arbiter, fencing, remarks, split, witness};
-use crate::features::service::ServiceEntry;
+use crate::features::service::{ServiceEntry, job};
 use crate::features::timing::{self, watchdog};
 use crate::features::volume::{self, sync};
 use crate::features::{bgp, general, monitoring, vip};
@@ -66,6 +66,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
     locations::read(sink, file.locations, &nodes, &mut groups);
     everywhere::split(sink, &resources, &mut groups, &mut promotes);
     let paths = paths::derive(sink, &nodes, timing.as_ref(), groups.list.len());
+    job::refuse_in_clones(sink, &groups.list, &resources);
     clones::count(sink, &nodes, &mut groups);
     let written = (file.colocations, file.orders);
     let constraints = constraints::read(sink, written, &nodes, &groups, &promotes);

@@ -20,7 +20,7 @@ use crate::features::node::network::{nic, serial};
 use crate::features::node::{self, NodeEntry};
 use crate::features::proxy::{self, acme, route};
 use crate::features::quorum::witness;
-use crate::features::service::{self, ServiceEntry, probe, words};
+use crate::features::service::{self, ServiceEntry, job, probe, words};
 use crate::features::timing::{self, watchdog};
 use crate::features::volume::{self, sync};
 use crate::features::{fence, general, monitoring, sysctl, vip};
@@ -75,6 +75,7 @@ pub(crate) fn visit(tables: &mut impl Catalogue) {
     tables.add::<service::Table>("[[service]]");
     tables.add::<words::Table>("[[service]]");
     tables.add::<probe::Table>("[service.probe]");
+    tables.add::<job::Table>("[[service.job]]");
     tables.add::<vip::Table>("[[vip]]");
     tables.add::<volume::Table>("[[volume]]");
     tables.add::<sync::Table>("[[sync]]");
@@ -136,7 +137,8 @@ pub(crate) fn file(sink: &mut Sink<'_>) -> Option<File> {
         }),
         services: root.each(sink, "service", "[[service]]", |sink, mut table| {
             let probe = table.one(sink, "probe", "[service.probe]");
-            Some((table.read_both(sink, &["probe"])?, probe))
+            let jobs = table.all(sink, "job", "[[service.job]]");
+            Some((table.read_both(sink, &["probe", "job"])?, probe, jobs))
         }),
         vips: root.all(sink, "vip", "[[vip]]"),
         volumes: root.all(sink, "volume", "[[volume]]"),

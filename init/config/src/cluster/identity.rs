@@ -124,6 +124,9 @@ impl Cluster {
         if !self.volumes.is_empty() {
             hash.add("volumes", &self.volumes);
         }
+        for volume in self.volumes.iter().filter(|volume| !volume.durable.is_empty()) {
+            hash.add("durable", &(&volume.name, &volume.durable));
+        }
         service::hash_newer_settings(&self.services, &mut hash);
         proxy::hash_newer_settings(&self.proxies, &mut hash);
         let tls = self.admin.iter().map(|admin| &admin.tls).find(|tls| tls.mode != TlsMode::Off);

@@ -35,7 +35,7 @@ pub use kodo_settings::balancer::{
 };
 pub use kodo_settings::network::{Cidr, Mac, NicId, PciAddress};
 pub use kodo_settings::password::Password;
-pub use kodo_settings::service::{Bounds, ProbeKind, Signal};
+pub use kodo_settings::service::{Bounds, Job, ProbeKind, Signal};
 pub use kodo_settings::volume::{FileSystem, Partition};
 
 pub use self::admin::{Admin, Tls, Token};
@@ -48,7 +48,7 @@ pub use self::node::{End, Fence, FenceKind, Node, Path, PathKind, Serial};
 pub use self::port::{Bond, BondMode, Nic, NicRole, Route, Transport, Tuning};
 pub use self::proxy::{Backend, Failover, Proxy, ProxyRoute};
 pub use self::quorum::{EvenSplit, SplitBrain, Witness};
-pub use self::root::{Agent, Origin, Provider, Root, Seccomp, User};
+pub use self::root::{Agent, Layout, Origin, Provider, Root, Seccomp, User};
 pub use self::service::{Probe, Recipe, Service, ServiceKind};
 pub use self::timing::{Profile, Timing, Watchdog, Written};
 pub use self::vip::Vip;

@@ -57,11 +57,47 @@ pub struct Root {
     /// The directory that the service publishes. Only commands on the operator's host use it.
     #[serde(skip)]
     pub document_root: Option<String>,
+    /// Whether `environment_file` was left unread on purpose, so that variables may be missing.
+    #[serde(skip)]
+    pub lacks_secrets: bool,
+    /// It enters the hashes only where it is used.
+    #[serde(skip)]
+    pub layout: Layout,
+}
+
+/// The settings of a root for applications.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
+pub struct Layout {
+    /// The packages of the origin that are kept whole, with their dependencies.
+    pub whole_packages: Vec<String>,
+    /// The source of each path in the root that comes from `files`. If there are any, `files_at` is `/`.
+    pub places: BTreeMap<String, String>,
+    /// Directories of the root that are links to these directories of the volume.
+    pub persistent: BTreeMap<String, String>,
+    /// Bytes of each writable directory, unless that is the default.
+    pub writable_size: Option<u64>,
+}
+
+impl Layout {
+    /// The directory in a root with the first content of each persistent directory, under its path on the volume.
+    pub const SEEDS: &'static str = "/usr/lib/kodo/seeds";
+    /// The file in a root that lists those paths, one in each line.
+    pub const SEED_LIST: &'static str = "/usr/lib/kodo/persistent";
+
+    /// Where the image has the file that the service sees at an absolute path.
+    #[must_use]
+    pub fn stored_at(&self, path: &str) -> String {
+        let moved = self.persistent.iter().find_map(|(from, to)| {
+            let rest = path.strip_prefix(from)?;
+            (rest.is_empty() || rest.starts_with('/')).then(|| format!("{}{to}{rest}", Self::SEEDS))
+        });
+        moved.unwrap_or_else(|| path.to_owned())
+    }
 }
 
 impl Root {
-    /// The place of the node's own program in every root. It runs `before_start`, and then becomes
-    /// the service.
+    /// The place of the node's own program in every root. It prepares a start, and then becomes
+    /// the service or an operator's command.
     pub const STARTER: &'static str = "/usr/lib/kodo/start";
 }
 

@@ -2,13 +2,13 @@
 
 use core::time::Duration;
 
-use kodo_settings::service::{Bounds, ProbeKind, Signal};
+use kodo_settings::service::{Bounds, Job, ProbeKind, Signal};
 use serde::{Serialize, Serializer};
 use toml::Spanned;
 
 use super::identity::Hash;
 use super::identity::spec_hash;
-use super::root::Root;
+use super::root::{Layout, Root};
 
 /// A service process.
 #[derive(Clone, Debug, Serialize)]
@@ -18,7 +18,7 @@ pub struct Service {
     pub name: String,
     /// The program that it runs.
     pub kind: ServiceKind,
-    /// The TCP port on which clients reach it.
+    /// The TCP port on which clients reach it; 0 for a worker.
     pub port: u16,
     /// Further ports on which it listens. Like other newer keys, it enters the hash only where it is set.
     #[serde(skip_serializing_if = "Vec::is_empty")]
@@ -27,6 +27,7 @@ pub struct Service {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub open_files: Option<u64>,
     /// A directory of files, relative to the cluster file. The image contains a copy.
+    /// [`Layout::places`] take precedence.
     pub files: Option<Spanned<String>>,
     /// Whether its instances have two roles: one of them can be promoted.
     pub promotable: bool,
@@ -48,6 +49,9 @@ pub struct Service {
     pub backoff_min: Duration,
     /// The longest pause before a restart in place.
     pub backoff_max: Duration,
+    /// Its scheduled commands.
+    #[serde(skip)]
+    pub jobs: Vec<Job>,
     /// With a built-in recipe: the same service by the [`Edition::Hashed`] of that recipe.
     #[serde(skip)]
     pub(crate) hashed: Option<Box<Service>>,
@@ -66,7 +70,13 @@ impl Serialize for Service {
 impl Service {
     /// All ports on which it listens.
     pub fn ports(&self) -> impl Iterator<Item = u16> {
-        self.other_ports.iter().copied().chain([self.port])
+        self.other_ports.iter().copied().chain([self.port]).filter(|port| *port != 0)
+    }
+
+    /// The layout of its root, unless that is the default.
+    #[must_use]
+    pub fn layout(&self) -> Option<&Layout> {
+        self.kind.root().map(|root| &root.layout).filter(|layout| **layout != Layout::default())
     }
 
     /// Whether the service needs the right to bind ports below 1024. A generated HAProxy always
@@ -125,6 +135,7 @@ impl Service {
             root.check_arguments = None;
         }
         let hash = spec_hash(&(&kind, self.port, files, self.promotable, self.everywhere));
+        let hash = self.layout().map_or(hash, |layout| spec_hash(&(hash, layout)));
         match (self.open_files, self.port >= 1024 && self.ports().any(|port| port < 1024)) {
             (None, false) => hash,
             newer => spec_hash(&(hash, newer)),
@@ -138,6 +149,9 @@ pub struct Probe {
     /// The kind of check.
     #[serde(serialize_with = "as_hashed")]
     pub kind: ProbeKind,
+    /// The `Host` header of an HTTP check, unless it is `localhost`.
+    #[serde(skip)]
+    pub host: Option<String>,
     /// The time from one probe to the next.
     pub interval: Duration,
     /// The time after which a missing answer counts as a bad one.
@@ -176,5 +190,11 @@ pub enum Recipe {
 pub(super) fn hash_newer_settings(services: &[Service], hash: &mut Hash) {
     for service in services.iter().filter(|service| service.probe.busy_timeout != BUSY_TIMEOUT) {
         hash.add("busy timeout", &(&service.name, service.probe.busy_timeout));
+    }
+    for service in services.iter().map(|service| service.hashed.as_deref().unwrap_or(service)) {
+        let Service { name, probe, jobs, .. } = service;
+        if service.layout().is_some() || probe.host.is_some() || !jobs.is_empty() {
+            hash.add("application", &(name, service.layout(), &probe.host, jobs));
+        }
     }
 }

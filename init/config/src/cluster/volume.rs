@@ -14,6 +14,8 @@ pub struct Volume {
     pub name: String,
     /// The directory where the services of its group see it.
     pub mount: String,
+    /// Directories whose writes are synchronous, as the services see them.
+    pub durable: Vec<String>,
     /// Where its data is.
     pub store: Store,
     /// The time for a mount, and for an unmount.

@@ -15,7 +15,7 @@ const SEARCHED: usize = 256 << 10;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Exposed {
     service: String,
-    /// The file, relative to the cluster file.
+    /// The file, relative to the cluster file or absolute in the service's root.
     path: String,
     secret: &'static str,
 }
@@ -53,7 +53,10 @@ pub fn check(cluster: &Cluster, service: &Service, files: &[File]) -> Result<(),
             let places = root.files_at.as_ref().zip(root.document_root.as_ref());
             places.is_some_and(|(at, public)| {
                 let path = format!("{}/{}", at.trim_end_matches('/'), file.path);
-                below(&path, public.trim_end_matches('/'))
+                let public = public.trim_end_matches('/');
+                let persistent = root.layout.persistent.keys().filter(|from| below(from, public));
+                let mut directories = persistent.map(String::as_str).chain([public]);
+                directories.any(|directory| below(&path, &root.layout.stored_at(directory)))
             })
         }
     };
@@ -67,8 +70,12 @@ pub fn check(cluster: &Cluster, service: &Service, files: &[File]) -> Result<(),
         } else {
             continue;
         };
-        let directory =
-            service.files.as_ref().map_or("", |file| file.get_ref().trim_end_matches('/'));
+        let is_one_directory = service.layout().is_none_or(|layout| layout.places.is_empty());
+        let directory = service
+            .files
+            .as_ref()
+            .filter(|_| is_one_directory)
+            .map_or("", |file| file.get_ref().trim_end_matches('/'));
         let path = format!("{directory}/{}", file.path);
         return Err(Exposed { service: service.name.clone(), path, secret });
     }

@@ -120,10 +120,14 @@ fn missing_files(cluster: &Cluster, path: &Path, text: &str) -> Vec<Diagnostic> 
     let mut sink = Sink::new(&name, text);
     // A proxy's files are generated.
     let written = cluster.services.iter().filter(|service| service.proxies_of.is_none());
-    for files in written.filter_map(|service| service.files.as_ref()) {
-        let directory = path.parent().unwrap_or(Path::new("")).join(files.get_ref());
-        if !directory.is_dir() {
-            sink.error(files, format!("there is no directory {}", directory.display()))
+    for (service, files) in written.filter_map(|service| Some((service, service.files.as_ref()?))) {
+        let base = path.parent().unwrap_or(Path::new(""));
+        let sources = service.layout().into_iter().flat_map(|layout| layout.places.values());
+        let directory = Some(base.join(files.get_ref())).filter(|directory| !directory.is_dir());
+        let source = sources.map(|source| base.join(source)).find(|source| !source.exists());
+        let what = if directory.is_some() { "directory" } else { "file or directory" };
+        if let Some(missing) = directory.or(source) {
+            sink.error(files, format!("there is no {what} {}", missing.display()))
                 .because("the image contains a copy of this directory for the service")
                 .help("create it, or correct the path; it is relative to the cluster file");
         }

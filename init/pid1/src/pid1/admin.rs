@@ -71,7 +71,10 @@ impl Pid1 {
             return;
         }
         if matches!(self.processes.state(process).phase, Phase::Down) {
-            let _ = seqpacket::pair().and_then(|pair| self.launch(process, pair));
+            let _ = seqpacket::pair().and_then(|pair| {
+                self.send_settings(process, &pair.0).transpose()?;
+                self.launch(process, pair)
+            });
         }
         self.processes.try_send_with(process, &true, channel.map(AsFd::as_fd));
     }

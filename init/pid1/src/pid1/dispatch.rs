@@ -146,6 +146,7 @@ impl Pid1 {
             Process::Time => self.time_event(),
             Process::Notify => self.notify_event(),
             Process::Dhcp => self.lease_event(),
+            Process::Run => self.run_event(),
             Process::Reader => {
                 if let Some((answer, memory)) = self.hear(process) {
                     self.file_read(answer, memory);

@@ -100,6 +100,7 @@ impl Pid1 {
                 self.note(&Class::INFO, &format!("{} process: {why}", child.name()));
             }
             FromSvc::ChildEnded(child, why) => self.handle_exit(child, &why),
+            FromSvc::RunEnded(service) => self.give(Input::Run(service, false)),
             FromSvc::LastOutput(lines) => {
                 if let Some(disk) = &mut self.slots {
                     disk.output = lines;

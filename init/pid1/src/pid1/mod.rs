@@ -31,6 +31,7 @@ mod ports;
 mod processes;
 mod proxy;
 mod reload;
+mod services;
 mod slots;
 mod stalls;
 mod supervise;
@@ -119,6 +120,7 @@ pub(crate) struct Pid1 {
     observers: observers::Observers,
     processes: Processes,
     faults: faults::Faults,
+    services: services::Services,
     /// Whether all drivers are loaded, so that helpers may look for their disks.
     has_drivers: bool,
     /// Devices of this machine.
@@ -176,6 +178,7 @@ impl Pid1 {
             observers: observers::Observers::default(),
             processes: parts.processes,
             faults: faults::Faults::default(),
+            services: services::Services::default(),
             has_drivers: false,
             devices: Vec::new(),
 
@@ -262,8 +265,10 @@ impl Pid1 {
             self.watch_partition(now);
             self.watch_files(now);
             self.watch_filter(now);
+            self.watch_services();
             self.give(Input::Operator(OWN_TOKEN, Request::Status));
         }
+        self.publish_presence();
         self.publish_faults();
         Ok(())
     }

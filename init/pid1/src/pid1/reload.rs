@@ -18,7 +18,6 @@ use kodo_processes::files::ToFiles;
 use kodo_processes::plan::Duties;
 use kodo_processes::probe::ToProbe;
 use kodo_processes::reader::{FromReader, Part, Read, Source, ToReader};
-use kodo_processes::svc::ToSvc;
 use kodo_sys::{AsFd, BorrowedFd, clock};
 
 use super::disk::Partition;
@@ -435,7 +434,7 @@ impl Pid1 {
             balancers: _,
         } = &self.plan.duties;
         // If the helper takes no requests it is stuck, and its overdue answers show that.
-        let _ = self.processes.send(Process::Svc, &ToSvc::Setup(services.clone()));
+        let _ = self.processes.send_services(services);
         self.processes.try_send(Process::Probe, &ToProbe::Setup(probe.clone()));
         self.processes
             .try_send(Process::Net, &kodo_processes::net::ToNet::Sysctls(sysctls.clone()));
@@ -449,6 +448,7 @@ impl Pid1 {
                 Process::Proxy => self.set_up_proxies(),
                 Process::Filter => self.filter.is_behind = true,
                 Process::Bgp => {}
+                Process::Run if !self.processes.runs(process) => {}
                 Process::Notify => self.renew_channels(),
                 _ => self.restart(process),
             }

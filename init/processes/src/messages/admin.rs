@@ -170,12 +170,12 @@ pub enum FromNode {
     Balancing,
     /// A [`Setup`] is attached, as memory.
     Setup,
-    /// A service wrote a line.
+    /// A service wrote lines.
     Output {
         /// The service.
         service: String,
-        /// The line.
-        line: String,
+        /// The lines.
+        lines: Vec<String>,
     },
     /// There is a state partition. The events that it has are attached, if any.
     Journal,

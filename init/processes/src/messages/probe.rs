@@ -81,6 +81,8 @@ pub struct Target {
     pub port: u16,
     /// Kind of probe.
     pub kind: ProbeKind,
+    /// The `Host` header, unless it is `localhost`.
+    pub host: Option<String>,
     /// Time from connecting to the last byte that is read.
     pub timeout: Duration,
     /// Whether the service runs a group's proxies.

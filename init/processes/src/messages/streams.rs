@@ -16,6 +16,8 @@ pub enum Begin {
     /// The process has as many tasks as it can have.
     Busy,
     Refused(String),
+    /// The task needs the cluster key.
+    WrongKey,
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -37,4 +39,10 @@ pub struct ConnectionsTask {
     pub limit: Option<u64>,
     /// The flows that are listed are also deleted.
     pub deletes: bool,
+}
+
+/// The sealed request is attached as memory.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct RunTask {
+    pub operator: String,
 }

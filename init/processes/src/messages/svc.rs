@@ -1,17 +1,25 @@
 //! Messages between PID 1 and the svc helper.
 
+use kodo_node::Presence;
 use kodo_node::fact::Class;
 use kodo_node::io::{ActError, Action, Exit, Finding, ProbeError, ServiceId, Symptom, Token};
-use kodo_settings::service::{Bounds, Identity, Signal};
+use kodo_settings::service::{Bounds, Identity, Job, Signal};
 use serde::{Deserialize, Serialize};
 
 use crate::Process;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ToSvc {
-    /// All services by their ids, `None` for one that was removed. Sent again when the cluster file
-    /// changes. Running services continue, and use the new settings from their next start on.
-    Setup(Vec<Option<ServiceSetup>>),
+    /// Attached as memory are all services by their ids, `None` for one that was removed. Sent again when the
+    /// cluster file changes. Running services continue, and use the new settings from their next start on.
+    Setup,
+    /// A channel for an operator's command is attached, which takes [`RunOrder`]s and answers with
+    /// [`RunEvent`]s. Closing it ends the command. Answered by `RunEnded`.
+    Run(ServiceId),
+    /// How far a service with commands or jobs is on this node.
+    Presence(ServiceId, Presence),
+    /// Why a service does not run, or `None`. Answered by a `Fault` that also has its last output.
+    Explain(ServiceId, Option<String>),
     /// Act on a service. Answered when that is done: when its program runs or reports that it is
     /// ready, when no process can run again after a kill, and when the hook or the agent's action that
     /// changes its role has ended.
@@ -35,6 +43,22 @@ pub enum ToSvc {
     Kill(Process),
     /// A child's answer is overdue: for the first time in a row, or not. Answered by `Late`.
     Overdue { child: Process, first: bool },
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum RunOrder {
+    Start { operator: String, words: Vec<String> },
+    EndInput,
+}
+
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum RunEvent {
+    /// The command can be sent.
+    Ready,
+    /// The other end of the command's descriptor with this number is attached.
+    Pipe(u8),
+    /// How the command has ended, or why the node has ended it.
+    Ended(Result<Exit, String>),
 }
 
 /// What a process would do with its reload signal.
@@ -89,6 +113,7 @@ pub struct ServiceSetup {
     pub probe: Vec<String>,
     /// Whether it reports by itself when it is ready. Its start ends only then.
     pub notifies: bool,
+    pub jobs: Vec<Job>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -96,6 +121,8 @@ pub struct RootSetup {
     pub directory: String,
     /// Paths in it that the service may write to.
     pub writable: Vec<String>,
+    /// Bytes of each of them, unless that is the default.
+    pub writable_size: Option<u64>,
     /// Environment variables as `NAME=value`, in addition to those of every service.
     pub environment: Vec<String>,
     /// Whether its certificates are watched. A proxy has placeholders, and presents the one that expires first.
@@ -124,6 +151,7 @@ pub enum FromSvc {
     /// The main process of a service ended.
     Exited(ServiceId, Exit),
     ChildEnded(Process, String),
+    RunEnded(ServiceId),
     /// The last distinct lines of all services, for the reason of a rollback. Precedes `Exited`.
     LastOutput(Vec<String>),
     Log(Class, String),

@@ -54,6 +54,10 @@ pub struct VolumeSetup {
     pub store: StoreSetup,
     /// Time for a mount, with the check of the file system.
     pub start_timeout: Duration,
+    /// Directories with synchronous writes, relative to its top.
+    pub durable: Vec<String>,
+    /// The services' persistent directories, likewise, with their users and groups.
+    pub owners: Vec<(String, (u32, u32))>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

@@ -91,6 +91,16 @@ enum Goal {
     Restart,
 }
 
+/// Whether an operator's command needs the service's group to stay, although the service may not start.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Attendance {
+    Nobody,
+    /// A failure parks the service.
+    Attended,
+    /// It has failed, and its spawn waits for the end of the command.
+    Parked,
+}
+
 #[derive(Clone, Debug)]
 pub(crate) struct Service {
     index: ServiceIndex,
@@ -103,6 +113,7 @@ pub(crate) struct Service {
     reload: bool,
     /// Whether spawns wait for [`Service::release`].
     held: bool,
+    attendance: Attendance,
     backoff: Backoff,
     /// Until then, [`Verdict::Overdue`] does not end a busy service.
     spared_until: Now,
@@ -124,6 +135,7 @@ impl Service {
             role: Promotion::default(),
             reload: false,
             held: false,
+            attendance: Attendance::Nobody,
             backoff,
             spared_until: Now::ZERO,
             reported_busy: false,
@@ -156,6 +168,9 @@ impl Service {
 
     pub(crate) fn start(&mut self, now: Now, reason: u8) {
         self.backoff.reset();
+        if self.attendance == Attendance::Parked {
+            self.attendance = Attendance::Attended;
+        }
         match self.phase {
             Phase::Down | Phase::Backoff { .. } | Phase::Held => {
                 self.goal = Goal::Start(reason);
@@ -216,6 +231,17 @@ impl Service {
         self.held = false;
         if matches!(self.phase, Phase::Held) {
             self.spawn(now);
+        }
+    }
+
+    pub(crate) fn attend(&mut self, now: Now, is_attended: bool) {
+        if !is_attended {
+            self.attendance = Attendance::Nobody;
+            if matches!(self.phase, Phase::Held) {
+                self.spawn(now);
+            }
+        } else if self.attendance == Attendance::Nobody && self.state() != State::Running {
+            self.attendance = Attendance::Attended;
         }
     }
 
@@ -491,7 +517,8 @@ impl Service {
 
     fn spawn(&mut self, now: Now) {
         let until = after(now, self.config.start_timeout);
-        self.phase = if self.held { Phase::Held } else { Phase::Spawning { asked: false, until } };
+        let waits = self.held || self.attendance == Attendance::Parked;
+        self.phase = if waits { Phase::Held } else { Phase::Spawning { asked: false, until } };
     }
 
     fn terminate(&mut self, now: Now) {
@@ -516,8 +543,15 @@ impl Service {
         };
         if let Some(ready) = ready {
             self.backoff.lived(ready);
+            if ready >= limits::PROVEN {
+                self.attendance = Attendance::Nobody;
+            }
         }
-        if ready.is_some() || matches!(self.goal, Goal::Recover | Goal::Restart) {
+        if self.attendance != Attendance::Nobody && self.role == Promotion::Plain {
+            let was_starting = ready.is_none() && matches!(self.goal, Goal::Start(_));
+            self.say(Event::Parked { service: self.index, why, was_starting });
+            (self.attendance, self.goal) = (Attendance::Parked, Goal::Recover);
+        } else if ready.is_some() || matches!(self.goal, Goal::Recover | Goal::Restart) {
             self.goal = Goal::Recover;
             self.say(Event::Failed(self.index, why));
         } else {

@@ -15,8 +15,10 @@ pub const EVENTS: usize = 4 * SERVICES;
 pub const KILL_TIMEOUT: Now = Now::from_secs(3);
 /// Wait before a failed kill is repeated.
 pub const KILL_RETRY: Now = Now::from_millis(100);
-/// A service that starts is probed at least this often, so that it is known to be ready soon, even
-/// if its normal interval is long.
+/// A service that starts is probed again after this fraction of the time that it has taken so far. So
+/// a quick start is noticed at once, and probes do not slow a long one down.
+pub const START_PROBE_DIVISOR: u32 = 16;
+/// The shortest of those intervals.
 pub const START_PROBE: Now = Now::from_millis(50);
 /// A service is no longer busy when its probe passes this long after it last was. Load comes in
 /// waves, and each end and new beginning is an alert.
@@ -27,6 +29,8 @@ pub const CALM_AFTER_REFUSAL: Now = Now::from_secs(60);
 /// After a service was killed at its `busy_timeout`, it is not killed for that reason again for this
 /// long. If it is full again, the kill has not helped, and another one would only drop its clients.
 pub const SPARE: Now = Now::from_secs(3600);
+/// A service that has been ready for this long is not parked: it can start, so its failure counts.
+pub const PROVEN: Now = Now::from_secs(10);
 /// Doublings of the restart backoff. More are never needed, and would overflow in the end.
 pub const DOUBLINGS: u32 = 16;
 

@@ -106,7 +106,16 @@ pub enum Event {
     StopFailed(ServiceIndex),
     /// It was ready and failed, or its restart failed. It is restarted in place.
     Failed(ServiceIndex, FailedWhy),
-    /// It is ready again after `Failed`.
+    /// It failed while it was [attended](Supervisor::attend), and stays down until that ends.
+    Parked {
+        /// The service.
+        service: ServiceIndex,
+        /// The failure.
+        why: FailedWhy,
+        /// This is the answer to a start.
+        was_starting: bool,
+    },
+    /// It is ready again after `Failed` or `Parked`.
     Recovered(ServiceIndex),
     /// The instance is promoted.
     Promoted(ServiceIndex),
@@ -221,6 +230,12 @@ impl Supervisor {
     /// Ends a [`Supervisor::hold`].
     pub fn release(&mut self, now: Now, service: ServiceIndex) {
         self.with(service, |service| service.release(now));
+    }
+
+    /// Begins or ends an operator's repair. If the service is not ready at the beginning, its failures
+    /// in that time are reported as [`Event::Parked`].
+    pub fn attend(&mut self, now: Now, service: ServiceIndex, is_attended: bool) {
+        self.with(service, |service| service.attend(now, is_attended));
     }
 
     /// Whether a service is held, and has no process for certain.

@@ -45,6 +45,7 @@ enum Next {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Prober {
     config: ProbeConfig,
+    began_at: Now,
     next: Next,
     good: u8,
     /// Failures in a row that load does not explain.
@@ -68,6 +69,7 @@ impl Prober {
         let (doubt_since, examine, busy) = (None, None, None);
         Prober {
             config,
+            began_at: now,
             next,
             good: 0,
             bad: 0,
@@ -162,8 +164,9 @@ impl Prober {
     /// Schedules the next probe, counts the result of the probe that was due at `since`, and
     /// returns the verdict. An unclear failure also requests an examination.
     fn record_result(&mut self, now: Now, since: Now, result: Probed, starting: bool) -> Verdict {
+        let backoff = now.saturating_sub(self.began_at) / limits::START_PROBE_DIVISOR;
         let interval = match starting {
-            true => self.config.interval.min(limits::START_PROBE),
+            true => self.config.interval.min(backoff.max(limits::START_PROBE)),
             false => self.config.interval,
         };
         let next = since.saturating_add(interval);
@@ -198,6 +201,20 @@ impl Prober {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn probes_of_a_long_start_back_off() {
+        let interval = Now::from_secs(10);
+        let config =
+            ProbeConfig { interval, timeout: interval, rise: 1, fall: 2, busy_timeout: Now::ZERO };
+        let (mut prober, mut now) = (Prober::new(config, Now::ZERO), Now::ZERO);
+        for _ in 0..100 {
+            prober.record_result(now, now, Probed::Bad, true);
+            assert!(prober.deadline() <= now + limits::START_PROBE.max(now / 10));
+            now = prober.deadline();
+        }
+        assert!(now > Now::from_secs(100), "{now:?}");
+    }
 
     #[test]
     fn a_server_that_refuses_clients_stays_busy_through_lucky_probes() {

@@ -5,6 +5,7 @@
 pub(crate) mod capture;
 pub(crate) mod connections;
 pub(crate) mod net_test;
+pub(crate) mod run;
 mod sockets;
 #[cfg(test)]
 mod tests;

@@ -1,7 +1,7 @@
 //! Translates an update into the files helper's tasks for each service.
 
 use kodo_config::Takes;
-use kodo_config::cluster::Service;
+use kodo_config::cluster::{ProbeKind, Service};
 use kodo_config::files::Digests;
 use kodo_config::{Change, Cluster};
 use kodo_node::io::ServiceId;
@@ -42,7 +42,8 @@ pub(super) fn of(
             at: at.trim_matches('/').to_owned(),
             listing: service.files.as_ref().and_then(|_| update.listing(&service.name)),
             check: check(service, setup, starts)?,
-            probe_period: (!changes.iter().any(redefines))
+            probe_period: (!changes.iter().any(redefines)
+                && service.probe.kind != ProbeKind::Process)
                 .then_some(service.probe.interval + service.probe.timeout),
         });
     }

@@ -95,7 +95,11 @@ fn members(cluster: &Cluster) -> BTreeMap<String, MemberInfo> {
         entry(
             &service.name,
             "service",
-            if ports.is_empty() { service.port.to_string() } else { ports.join(", ") },
+            if ports.is_empty() {
+                service.ports().last().map(|port| port.to_string()).unwrap_or_default()
+            } else {
+                ports.join(", ")
+            },
         )
     });
     let vips = cluster.vips.iter().map(|vip| {

@@ -13,7 +13,7 @@ use kodo_processes::volume::{
 };
 use kodo_sealed::archive;
 
-use super::{Duties, FIRST_SERVICE_ID, id};
+use super::{Duties, FIRST_USER, id};
 
 /// The setup of a volume at its position in the file. `None` if this node never uses it.
 pub(super) fn volume(
@@ -55,11 +55,30 @@ pub(super) fn volume(
                 (seen == name).then_some((service.identity.user, service.identity.group))
             };
             let owner = duties.services.iter().flatten().find_map(user);
-            let owner = owner.unwrap_or((FIRST_SERVICE_ID - 1, FIRST_SERVICE_ID - 1));
+            let owner = owner.unwrap_or((FIRST_USER - 1, FIRST_USER - 1));
             StoreSetup::Synced(SyncSetup { size, owner, peers: ways.flat_map(ends).collect() })
         }
     };
-    Some(VolumeSetup { name: name.clone(), store, start_timeout: volume.start_timeout() })
+    let relative = |path: &String| path[volume.mount.len()..].trim_start_matches('/').to_owned();
+    let durable = volume.durable.iter().map(relative).collect();
+    let mut owners = Vec::new();
+    for (service, setup) in cluster.services.iter().zip(duties.services.iter().flatten()) {
+        let is_here = of_service(cluster, service).is_some_and(|(seen, _)| seen == *name);
+        let own = service
+            .layout()
+            .filter(|_| is_here)
+            .into_iter()
+            .flat_map(|layout| layout.persistent.values());
+        owners
+            .extend(own.map(|path| (relative(path), (setup.identity.user, setup.identity.group))));
+    }
+    Some(VolumeSetup {
+        durable,
+        owners,
+        name: name.clone(),
+        store,
+        start_timeout: volume.start_timeout(),
+    })
 }
 
 /// The name of the crossover that a replication uses, if the LAN can carry its addresses.

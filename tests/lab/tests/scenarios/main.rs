@@ -4,6 +4,7 @@
 mod acme;
 mod addresses;
 mod agents;
+mod applications;
 mod archives;
 mod balancer;
 mod bare;
@@ -49,6 +50,7 @@ mod resizing;
 mod rotation;
 mod routed;
 mod routed_traffic;
+mod runs;
 mod security;
 mod services;
 mod shared;

@@ -57,7 +57,9 @@ fn home() -> tempfile::TempDir {
 fn every_example_builds_from_both_suites() {
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../image/examples");
     let examples = std::fs::read_dir(examples).expect("the examples");
-    let examples = examples.map(|entry| entry.expect("an example").path());
+    // The applications name packages of one suite, and have scenarios of their own.
+    let examples =
+        examples.map(|entry| entry.expect("an example").path()).filter(|path| path.is_file());
     for (example, suite) in examples.flat_map(|path| [(path.clone(), "trixie"), (path, "bookworm")])
     {
         let mut text = std::fs::read_to_string(&example).expect("text");

@@ -79,6 +79,7 @@ pub(crate) fn add(
             probe: Probe {
                 // With TLS, the health check sees the certificate that expires first.
                 kind: ProbeKind::Http { secure, path: "/".into(), status: None, body: None },
+                host: None,
                 interval: Duration::from_secs(1),
                 timeout: Duration::from_secs(3),
                 rise: 1,
@@ -89,6 +90,7 @@ pub(crate) fn add(
             stop_timeout: Duration::from_secs(2),
             backoff_min: Duration::from_millis(200),
             backoff_max: Duration::from_secs(30),
+            jobs: Vec::new(),
             proxies_of: Some(group_name.to_owned()),
             hashed: None,
         };
@@ -136,5 +138,7 @@ fn root(origin: Spanned<Origin>) -> Root {
         notifies: false,
         check_arguments: Some(vec!["-c".into()]),
         document_root: None,
+        lacks_secrets: false,
+        layout: Default::default(),
     }
 }

@@ -4,7 +4,9 @@ use std::collections::BTreeMap;
 
 use kodo_settings::service::ProbeKind;
 
-use crate::cluster::{Origin, Probe, Recipe, Root, Seccomp, Service, ServiceKind, User};
+use crate::cluster::{
+    Job, Layout, Origin, Probe, Recipe, Root, Seccomp, Service, ServiceKind, User,
+};
 use crate::shared::changes::{self, Named, Row, Takes, each, or_none, time, word};
 use crate::shared::size;
 
@@ -14,7 +16,10 @@ impl Named for Service {
     }
 
     fn summary(&self) -> String {
-        format!("{} on port {}", kind(&self.kind), self.port)
+        match self.port {
+            0 => "a worker".to_owned(),
+            port => format!("{} on port {port}", kind(&self.kind)),
+        }
     }
 
     /// Only an image can bring a root file system.
@@ -40,6 +45,7 @@ impl Named for Service {
             stop_timeout,
             backoff_min,
             backoff_max,
+            jobs,
             hashed: _,
             proxies_of: _,
         } = self;
@@ -83,9 +89,14 @@ impl Named for Service {
             ("stop_timeout", live, time(*stop_timeout)),
             ("backoff_min", live, time(*backoff_min)),
             ("backoff_max", live, time(*backoff_max)),
+            ("job", live, each(jobs.iter().map(job))),
         ]);
         rows
     }
+}
+
+fn job(Job { name, schedule, command, timeout }: &Job) -> String {
+    format!("{name} ({schedule}: {command:?} within {})", time(*timeout))
 }
 
 fn kind(kind: &ServiceKind) -> &'static str {
@@ -97,7 +108,7 @@ fn kind(kind: &ServiceKind) -> &'static str {
 
 /// The settings of a health check, as rows to compare.
 fn probe_rows(probe: &Probe) -> [Row; 6] {
-    let Probe { kind, interval, timeout, rise, fall, busy_timeout } = probe;
+    let Probe { kind, host, interval, timeout, rise, fall, busy_timeout } = probe;
     let asks = match kind {
         ProbeKind::Tcp => "a connection".to_owned(),
         ProbeKind::Dns(name) => {
@@ -107,11 +118,13 @@ fn probe_rows(probe: &Probe) -> [Row; 6] {
             let over = if *secure { " over TLS" } else { "" };
             let status = status.map(|status| format!(" with status {status}"));
             let body = body.as_ref().map(|body| format!(" that contains {body:?}"));
-            let rest = [status, body].into_iter().flatten().collect::<String>();
+            let host = host.as_ref().map(|host| format!(" of {host}"));
+            let rest = [host, status, body].into_iter().flatten().collect::<String>();
             format!("the page {path}{over}{rest}")
         }
         ProbeKind::Exec(command) => each(command),
         ProbeKind::Agent => "its agent".to_owned(),
+        ProbeKind::Process => "none".to_owned(),
     };
     let live = Takes::Nothing;
     [
@@ -145,6 +158,8 @@ fn root(root: &Root, old: Option<&Root>) -> Vec<Row> {
         notifies,
         check_arguments,
         document_root: _,
+        lacks_secrets: _,
+        layout: Layout { whole_packages, places, persistent, writable_size },
     } = root;
     let (restart, images) = (Takes::Restart, Takes::Images);
     let origin = match origin.get_ref() {
@@ -180,6 +195,14 @@ fn root(root: &Root, old: Option<&Root>) -> Vec<Row> {
         ("parameters", restart, parameters),
         ("files_at", images, or_none(files_at)),
         ("writable", images, each(writable)),
+        ("writable_size", restart, or_none(&writable_size.map(size::show))),
+        ("whole_packages", images, each(whole_packages)),
+        (
+            "places of files",
+            images,
+            each(places.iter().map(|(at, source)| format!("{at} from {source}"))),
+        ),
+        ("persistent", images, each(persistent.iter().map(|(from, to)| format!("{from} in {to}")))),
         ("user", images, or_none(&user)),
         ("seccomp", filter_takes, filter),
         ("command", restart, or_none(command)),
@@ -226,6 +249,10 @@ mod tests {
             ("directory = \"/tmp\"", true),
             ("writable = [\"/tmp\"]", true),
             ("user = 33", true),
+            ("writable_size = \"1G\"", true),
+            ("whole_packages = [\"a1\"]", true),
+            ("files = { \"/site\" = \"site\" }", true),
+            ("job = [{ name = \"a\", schedule = \"@daily\", command = [\"a\"] }]", false),
             ("seccomp = \"none\"", true),
             ("keep = [\"/b\"]", true),
             ("links = { \"/b\" = \"/a\" }", true),

@@ -18,9 +18,9 @@ pub(crate) fn kind(
     sink: &mut Sink<'_>,
     span: &Range<usize>,
     builtin: Option<Range<usize>>,
-    files: Option<&Range<usize>>,
+    files: Option<&Spanned<String>>,
     own_files_at: bool,
-    words: Words,
+    mut words: Words,
     recipe: Option<Spanned<Recipe>>,
 ) -> Option<ServiceKind> {
     let Some(origin) = words.origin else {
@@ -66,7 +66,16 @@ pub(crate) fn kind(
         }
         _ => {}
     }
+    let mut layout = words.layout;
     match (files, &words.files_at) {
+        (_, Some(at)) if own_files_at && !layout.places.is_empty() => {
+            sink.error(at, "`files` already names its places").help("remove `files_at`");
+        }
+        _ if !layout.places.is_empty() => {}
+        // The files of a persistent directory are stored elsewhere in the root.
+        (Some(files), Some(at)) if !layout.persistent.is_empty() => {
+            layout.places.insert(at.get_ref().clone(), files.get_ref().clone());
+        }
         (Some(files), None) => {
             sink.error(files, "`files` has no destination in the service's root file system")
                 .help("add `files_at`, such as \"/var/www/html\"");
@@ -77,6 +86,9 @@ pub(crate) fn kind(
         }
         _ => {}
     }
+    if !layout.places.is_empty() {
+        words.files_at = Some(Spanned::new(span.clone(), "/".into()));
+    }
     let mut writable = words.writable;
     if let Some(Provider::Ocf(_)) = agent.as_ref().map(|agent| &agent.provider) {
         writable.push(Spanned::new(origin.span(), Agent::STATE.into()));
@@ -84,6 +96,11 @@ pub(crate) fn kind(
     let hidden = writable.iter().find(|place| {
         let hides = |path: &Spanned<String>| below(path.get_ref(), place.get_ref());
         command.as_ref().is_some_and(hides)
+            || layout
+                .places
+                .keys()
+                .chain(layout.persistent.keys())
+                .any(|path| below(path, place.get_ref()))
             || files.is_some() && words.files_at.as_ref().is_some_and(hides)
     });
     if let Some(hidden) = hidden {
@@ -120,6 +137,8 @@ pub(crate) fn kind(
         before_start: words.before_start.unwrap_or_default(),
         before_stop: words.before_stop.unwrap_or_default(),
         notifies: words.ready == Some(Ready::Notify),
+        lacks_secrets: words.lacks_secrets,
+        layout,
     };
     bounded(sink, span, &root);
     Some(ServiceKind::Root(Box::new(root)))
@@ -182,6 +201,7 @@ fn agent(
         ("stop_signal", stop),
         ("before_stop", stop),
         ("before_start", start),
+        ("persistent", start),
         ("ready", start),
         ("check_arguments", "the agent is only called with the names of its actions"),
         ("reload_signal", "it is controlled only through its actions"),

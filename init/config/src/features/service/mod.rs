@@ -9,6 +9,9 @@
 pub(crate) mod bounds;
 mod changes;
 mod compose;
+mod environment_file;
+mod files;
+pub(crate) mod job;
 pub(crate) mod probe;
 pub mod recipe;
 #[cfg(feature = "seccomp")]
@@ -53,7 +56,8 @@ pub(crate) struct Table {
     other_ports: Option<Vec<Spanned<u16>>>,
     open_files: Option<Spanned<u64>>,
     recipe: Option<Spanned<String>>,
-    files: Option<Spanned<String>>,
+    files: Option<Spanned<files::Files>>,
+    environment_file: Option<Spanned<String>>,
     promotable: Option<Spanned<bool>>,
     mode: Option<Text<Mode>>,
     start_timeout: Option<Text<Duration>>,
@@ -62,15 +66,19 @@ pub(crate) struct Table {
     backoff_max: Option<Text<Duration>>,
 }
 
-/// The kind of a service without an origin.
+/// A service that is not an ordinary server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Kind {
+    /// The web server of the image.
     Builtin,
+    /// A program that listens on no port.
+    Worker,
 }
 
 impl Choice for Kind {
     const WHAT: &'static str = "a kind of service";
-    const WORDS: &'static [(&'static str, Self)] = &[("builtin", Self::Builtin)];
+    const WORDS: &'static [(&'static str, Self)] =
+        &[("builtin", Self::Builtin), ("worker", Self::Worker)];
 }
 
 /// On which nodes a service runs.
@@ -100,9 +108,9 @@ pub(crate) fn read(
         ports.insert(admin.value.port, admin.port.clone());
         volume::port_free(sink, all, admin.value.port, &admin.port);
     }
-    let spans: Vec<_> = services.iter().map(|(entry, _)| entry.span.clone()).collect();
+    let spans: Vec<_> = services.iter().map(|(entry, ..)| entry.span.clone()).collect();
     too_many(sink, "services", &spans, limits::SERVICES);
-    for (entry, probe) in services {
+    for (entry, probe, jobs) in services {
         let span = entry.span.clone();
         let written = entry.place("port");
         let label = match written {
@@ -110,7 +118,7 @@ pub(crate) fn read(
             None => "port 80 is the default",
         };
         let port = written.unwrap_or(span);
-        let entry = (entry, probe);
+        let entry = (entry, probe, jobs);
         let Some((mut service, name)) = service(sink, entry.clone(), Edition::Current, load) else {
             all.complete = false;
             continue;
@@ -120,7 +128,9 @@ pub(crate) fn read(
         }
         all.enter(sink, &name, Member::Service(all.services.len()));
         volume::port_free(sink, all, service.port, &port);
-        if let Some(first) = ports.insert(service.port, port.clone()) {
+        if service.port != 0
+            && let Some(first) = ports.insert(service.port, port.clone())
+        {
             sink.error(port, format!("port {} is already in use", service.port))
                 .label(label)
                 .see(first, "by this one")
@@ -141,16 +151,31 @@ fn hashed(sink: &Sink<'_>, entry: ServiceEntry, load: Loader<'_>) -> Option<Box<
 
 fn service(
     sink: &mut Sink<'_>,
-    (entry, probe): ServiceEntry,
+    (entry, probe, jobs): ServiceEntry,
     edition: Edition,
     load: Loader<'_>,
 ) -> Option<(Service, Spanned<Name>)> {
     let backoff = entry.place("backoff_min").or(entry.place("backoff_max"));
     let Entry { span, keys, value } = entry;
     let (raw, words) = value;
-    let own = words::check(sink, &keys, words);
+    let mut own = words::check(sink, &keys, words);
     let name = take(sink, raw.name);
-    let builtin = raw.kind.and_then(|kind| take(sink, kind));
+    let mut builtin = raw.kind.and_then(|kind| take(sink, kind));
+    let worker = builtin.take_if(|kind| *kind.get_ref() == Kind::Worker);
+    let (files, places) = raw.files.map(|files| files::read(sink, files)).unzip();
+    own.layout.places = places.unwrap_or_default();
+    let of_roots = [
+        ("kind = \"worker\"", worker.as_ref().map(Spanned::span)),
+        ("environment_file", raw.environment_file.as_ref().map(Spanned::span)),
+        ("[[service.job]]", jobs.first().map(|job| job.span.clone())),
+        (
+            "files = { ... }",
+            files.as_ref().filter(|_| !own.layout.places.is_empty()).map(Spanned::span),
+        ),
+    ];
+    own.need_origin
+        .extend(of_roots.into_iter().filter_map(|(key, place)| Some((key.to_owned(), place?))));
+    let jobs = job::read(sink, jobs);
     let named = raw.recipe.is_some();
     let followed = raw.recipe.and_then(|named| recipe::follow(sink, &named, edition, load));
     // The recipe could not be read, so it is not known what the service runs.
@@ -170,7 +195,17 @@ fn service(
     {
         base.reload_signal = None;
     }
-    let words = own.over(sink, base);
+    if let Some(path) = &raw.environment_file {
+        let variables = environment_file::read(sink, path, load);
+        own.lacks_secrets = variables.is_none();
+        base.environment.extend(variables.into_iter().flatten());
+    }
+    // These settings of a recipe are about its server.
+    if worker.is_some() && own.command.is_some() {
+        (base.arguments, base.ready, base.stop_signal, base.reload_signal) =
+            (None, None, None, None);
+    }
+    let mut words = own.over(sink, base);
     let other_ports = raw
         .other_ports
         .into_iter()
@@ -186,13 +221,22 @@ fn service(
         ));
     }
     let agent = words.agent().cloned();
-    let port = port(sink, raw.port, 80, "write the port that clients use: 80");
-    let files = raw.files;
-    if let Some(files) = &files
-        && (files.get_ref().is_empty() || files.get_ref().contains('\0'))
-    {
-        sink.error(files, "`files` is empty")
-            .help("write a directory relative to this file, such as \"site\", or remove the line");
+    if let Some((worker, port)) = worker.as_ref().zip(raw.port.as_ref()) {
+        sink.error(port, "a worker has no port")
+            .see(worker, "this service is a worker")
+            .help("remove `port`, or remove `kind`");
+    }
+    let port = match worker {
+        Some(_) => 0,
+        None => port(sink, raw.port, 80, "write the port that clients use: 80"),
+    };
+    // By these values, a recipe passes settings of the service to its program.
+    for value in words.environment.values_mut() {
+        match (value.as_str(), &words.document_root) {
+            ("@SERVICE_PORT@", _) => *value = port.to_string(),
+            ("@DOCUMENT_ROOT@", Some(directory)) => value.clone_from(directory),
+            _ => {}
+        }
     }
     let (start, stop) = match agent {
         Some(_) => AGENT_ACTIONS,
@@ -200,6 +244,9 @@ fn service(
             && database::is(recipe.as_ref().map(Spanned::get_ref)) =>
         {
             database::ACTIONS
+        }
+        None if !words.layout.whole_packages.is_empty() || !words.layout.persistent.is_empty() => {
+            APPLICATION_ACTIONS
         }
         None => (10_000, 2_000),
     };
@@ -218,16 +265,19 @@ fn service(
             .help("swap the two values, or omit one");
     }
     let asks = probe.as_ref().and_then(|probe| probe.place("kind"));
-    let probe = probe::read(sink, probe, advised, agent.as_ref());
+    let probe = match worker {
+        Some(_) if agent.is_none() => probe::of_worker(sink, probe),
+        _ => probe::read(sink, probe, advised, agent.as_ref()),
+    };
     let bounds =
         Bounds { memory: words.memory, pids: words.pids.unwrap_or(bounds::PIDS), cpu: words.cpu };
     let stop_signal = words.stop_signal.unwrap_or_default();
     let reload_signal = words.reload_signal;
     let builtin = builtin.as_ref().map(Spanned::span);
-    let place = files.as_ref().map(Spanned::span);
+
     let kind = match unread {
         true => None,
-        false => compose::kind(sink, &span, builtin, place.as_ref(), own_files_at, words, recipe),
+        false => compose::kind(sink, &span, builtin, files.as_ref(), own_files_at, words, recipe),
     };
     let mode = raw.mode.and_then(|text| take(sink, text));
     let everywhere = mode.filter(|mode| *mode.get_ref() == Mode::Everywhere);
@@ -256,6 +306,7 @@ fn service(
         stop_timeout: stop_timeout?,
         backoff_min: backoff_min?,
         backoff_max: backoff_max?,
+        jobs,
         hashed: None,
         proxies_of: None,
     };
@@ -319,6 +370,8 @@ fn builtin_probe(
 /// The default timeouts for an agent's start and stop in milliseconds. Pacemaker has the same
 /// default for both.
 const AGENT_ACTIONS: (u64, u64) = (20_000, 20_000);
+/// The same for an application, which loads much code, or copies files at its first start.
+const APPLICATION_ACTIONS: (u64, u64) = (120_000, 10_000);
 
 fn millis(value: Duration) -> u64 {
     u64::try_from(value.as_millis()).unwrap_or(u64::MAX)
@@ -331,7 +384,7 @@ impl Service {
             name: word(&self.name),
             start_timeout: self.start_timeout,
             stop_timeout: self.stop_timeout,
-            probe: Some(ProbeConfig {
+            probe: (self.probe.kind != ProbeKind::Process).then_some(ProbeConfig {
                 interval: self.probe.interval,
                 timeout: self.probe.timeout,
                 rise: self.probe.rise,
@@ -360,6 +413,7 @@ impl Service {
     }
 }
 
-/// The settings that only a service has, those that a recipe can have as well, and
-/// `[service.probe]`.
-pub(crate) type ServiceEntry = (Entry<(Table, words::Table)>, Option<Entry<probe::Table>>);
+/// The settings that only a service has, those that a recipe can have as well,
+/// `[service.probe]` and the jobs.
+pub(crate) type ServiceEntry =
+    (Entry<(Table, words::Table)>, Option<Entry<probe::Table>>, Vec<Entry<job::Table>>);

@@ -102,11 +102,30 @@ pub(crate) fn read(
     };
     let rise = count(table.rise.as_ref(), "rise").unwrap_or(1);
     let fall = count(table.fall.as_ref(), "fall").unwrap_or(lost);
+    let host = table.host.clone();
     let kind = match agent {
         Some(agent) => by_agent(sink, agent, kinds, written),
         None => kind(sink, kinds, &written, table),
     };
-    Some(Probe { kind, interval: interval?, timeout: timeout?, rise, fall, busy_timeout })
+    let host = host
+        .filter(|_| matches!(kind, ProbeKind::Http { .. }))
+        .map(|host| http::host_name(sink, host));
+    Some(Probe { kind, host, interval: interval?, timeout: timeout?, rise, fall, busy_timeout })
+}
+
+/// Reads the probe of a worker, which is a command or nothing.
+pub(super) fn of_worker(sink: &mut Sink<'_>, own: Option<Entry<Table>>) -> Option<Probe> {
+    let place = own.as_ref().map(|table| table.span.clone());
+    let mut probe = read(sink, own, None, None)?;
+    match (&probe.kind, place) {
+        (ProbeKind::Exec(_), _) => {}
+        (_, None) => probe.kind = ProbeKind::Process,
+        (_, Some(place)) => {
+            sink.error(place, "a worker has no port to check")
+                .help("write a `command`, or remove `[service.probe]`");
+        }
+    }
+    Some(probe)
 }
 
 /// Refuses all settings about the kind of check: the agent's own action does it.
@@ -145,7 +164,7 @@ fn kind(
     let [named, advice] = kinds.map(|kind| value(sink, kind));
     let implied = written.first().map(|(word, _)| match *word {
         "command" => ProbeWord::Exec,
-        "host" => ProbeWord::Dns,
+        "host" if !matches!(advice, Some(ProbeWord::Http | ProbeWord::Https)) => ProbeWord::Dns,
         _ if advice == Some(ProbeWord::Https) => ProbeWord::Https,
         _ => ProbeWord::Http,
     });
@@ -153,12 +172,12 @@ fn kind(
     let stray = written.iter().find(|(word, _)| {
         kind == ProbeWord::Tcp
             || (kind == ProbeWord::Exec) != (*word == "command")
-            || (kind == ProbeWord::Dns) != (*word == "host")
+            || (kind == ProbeWord::Dns && *word != "host")
     });
     if let Some((word, place)) = stray {
         let (what, fits) = match *word {
             "command" => ("runs a program", "exec"),
-            "host" => ("looks up a name", "dns"),
+
             _ => ("requests a page", "http"),
         };
         sink.error(place, format!("`{word}` does not apply to this health check"))

@@ -40,8 +40,10 @@ built_in!(
     "ocf-apache",
     "ocf-dummy",
     "ocf-stateful",
+    "php",
     "postgresql",
     "postgresql-volume",
+    "python",
     "resource-d",
     "unbound"
 );

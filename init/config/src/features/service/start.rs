@@ -34,7 +34,9 @@ pub const DIRECTORY: &str = "/etc/kodo/start";
 pub const FILTERS: &str = "/etc/kodo/seccomp";
 /// Size limit of a service's command, arguments and environment together: one message to a helper
 /// contains those of all services.
-pub const BYTES: usize = 3000;
+pub const BYTES: usize = 32_000;
+/// The user of the first service that names none. The node's own processes have lower numbers.
+pub const FIRST_USER: u32 = 200;
 /// The default `PATH` of a service.
 pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 

@@ -8,7 +8,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use super::bounds;
-use crate::cluster::{Origin, Provider, Seccomp, User};
+use crate::cluster::{Layout, Origin, Provider, Seccomp, User};
 use crate::diagnostic::Sink;
 use crate::shared::check::{take, take_all, value};
 use crate::shared::place::{AgentName, InitScript, Package, Pattern, Place, ResourceScript, below};
@@ -22,6 +22,7 @@ use crate::shared::value::{Choice, Parse, Text};
 pub(crate) struct Table {
     pub(crate) program: Option<Spanned<String>>,
     pub(crate) debian: Option<Spanned<Vec<Text<Package>>>>,
+    pub(crate) whole_packages: Option<Spanned<Vec<Text<Package>>>>,
     pub(crate) oci: Option<Spanned<String>>,
     pub(crate) keep: Option<Spanned<Vec<Text<Pattern>>>>,
     pub(crate) links: Option<Spanned<BTreeMap<String, Spanned<String>>>>,
@@ -37,6 +38,8 @@ pub(crate) struct Table {
     pub(crate) environment: Option<Spanned<BTreeMap<String, Spanned<String>>>>,
     pub(crate) directory: Option<Text<Place>>,
     pub(crate) writable: Option<Spanned<Vec<Text<Place>>>>,
+    pub(crate) writable_size: Option<Text<Size>>,
+    pub(crate) persistent: Option<Spanned<BTreeMap<String, Spanned<String>>>>,
     pub(crate) user: Option<Text<User>>,
     pub(crate) seccomp: Option<Spanned<String>>,
     pub(crate) memory: Option<Text<Size>>,
@@ -97,6 +100,8 @@ pub(crate) struct Words {
     pub(crate) cpu: Option<u32>,
     pub(crate) stop_signal: Option<Signal>,
     pub(crate) reload_signal: Option<Signal>,
+    pub(crate) layout: Layout,
+    pub(crate) lacks_secrets: bool,
     /// The service's own settings that need an origin, with their places.
     pub(crate) need_origin: Vec<(String, Range<usize>)>,
 }
@@ -139,6 +144,13 @@ impl Words {
             cpu: self.cpu.or(base.cpu),
             stop_signal: self.stop_signal.or(base.stop_signal),
             reload_signal: self.reload_signal.or(base.reload_signal),
+            layout: Layout {
+                whole_packages: [base.layout.whole_packages, self.layout.whole_packages].concat(),
+                places: self.layout.places,
+                persistent: both(base.layout.persistent, self.layout.persistent),
+                writable_size: self.layout.writable_size.or(base.layout.writable_size),
+            },
+            lacks_secrets: self.lacks_secrets,
             need_origin: self.need_origin,
         }
     }
@@ -172,7 +184,7 @@ fn joined(
 
 /// Settings that need no other origin: the origins themselves, and the limits that the built-in web
 /// server has as well.
-const ALWAYS: [&str; 6] = ["program", "debian", "oci", "memory", "pids", "cpu"];
+const ALWAYS: [&str; 7] = ["program", "debian", "whole_packages", "oci", "memory", "pids", "cpu"];
 
 /// Checks the settings of a service or a recipe. `keys` are all keys of its table.
 pub(crate) fn check(sink: &mut Sink<'_>, keys: &[(String, Range<usize>)], table: Table) -> Words {
@@ -189,9 +201,27 @@ pub(crate) fn check(sink: &mut Sink<'_>, keys: &[(String, Range<usize>)], table:
         );
     }
     let keep = list(sink, table.keep, "keep", LIST_MAX);
+    let debian = table.debian.map(|all| packages(sink, all, "debian"));
+    let whole = table.whole_packages.map(|all| packages(sink, all, "whole_packages"));
+    let whole_packages = whole.clone().map(Spanned::into_inner).unwrap_or_default();
+    let debian = debian.into_iter().chain(whole).reduce(|mut all, more| {
+        all.get_mut().extend(more.into_inner());
+        all
+    });
+    let writable_size = table.writable_size.and_then(|text| take(sink, text));
+    if let Some(size) = writable_size.as_ref().filter(|size| size.get_ref().0 == 0) {
+        sink.error(size, "`writable_size` cannot be 0").help("write a size such as \"256M\"");
+    }
     Words {
+        layout: Layout {
+            whole_packages,
+            places: BTreeMap::new(),
+            persistent: table.persistent.map(|all| links(sink, all)).unwrap_or_default(),
+            writable_size: writable_size.map(|size| size.into_inner().0),
+        },
+        lacks_secrets: false,
         need_origin: need_origin.cloned().collect(),
-        origin: origin(sink, table.program, table.debian, table.oci),
+        origin: origin(sink, table.program, debian, table.oci),
         keep: keep.into_iter().map(|pattern| pattern.into_inner().0).collect(),
         links: table.links.map(|all| links(sink, all)).unwrap_or_default(),
         agent: agent(sink, table.ocf, table.lsb, table.resource_d),
@@ -247,7 +277,7 @@ fn agent(
 fn origin(
     sink: &mut Sink<'_>,
     program: Option<Spanned<String>>,
-    debian: Option<Spanned<Vec<Text<Package>>>>,
+    debian: Option<Spanned<Vec<String>>>,
     oci: Option<Spanned<String>>,
 ) -> Option<Spanned<Origin>> {
     let mut found: Vec<Spanned<Origin>> = Vec::new();
@@ -261,16 +291,8 @@ fn origin(
         }
         found.push(Spanned::new(path.span(), make(path.into_inner())));
     }
-    if let Some(packages) = debian {
-        let span = packages.span();
-        if packages.get_ref().is_empty() {
-            sink.error(&span, "`debian` is empty")
-                .help("list the packages that contain the program: [\"apache2-bin\"]");
-        }
-        let names = list(sink, Some(packages), "debian", LIST_MAX);
-        let names = names.into_iter().map(|name| name.into_inner().0).collect();
-        found.push(Spanned::new(span, Origin::Debian(names)));
-    }
+    found
+        .extend(debian.map(|names| Spanned::new(names.span(), Origin::Debian(names.into_inner()))));
     found.sort_by_key(|origin| origin.span().start);
     if let [first, second, ..] = &found[..] {
         sink.error(second, "the service has two origins")
@@ -279,6 +301,20 @@ fn origin(
             .help("remove one of them");
     }
     found.into_iter().next()
+}
+
+fn packages(
+    sink: &mut Sink<'_>,
+    written: Spanned<Vec<Text<Package>>>,
+    key: &str,
+) -> Spanned<Vec<String>> {
+    let span = written.span();
+    if written.get_ref().is_empty() {
+        sink.error(&span, format!("`{key}` is empty"))
+            .help("list the packages that contain the program: [\"apache2-bin\"]");
+    }
+    let names = list(sink, Some(written), key, LIST_MAX);
+    Spanned::new(span, names.into_iter().map(|name| name.into_inner().0).collect())
 }
 
 fn list<T>(
@@ -325,7 +361,7 @@ pub(crate) fn program(sink: &mut Sink<'_>, list: Spanned<Vec<Spanned<String>>>) 
 }
 
 /// Whether every shell accepts this as the name of a variable.
-fn is_variable(name: &str) -> bool {
+pub(super) fn is_variable(name: &str) -> bool {
     let plain = |c: char| c.is_ascii_alphanumeric() || c == '_';
     name.starts_with(|c: char| c.is_ascii_alphabetic() || c == '_') && name.chars().all(plain)
 }

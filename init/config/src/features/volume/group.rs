@@ -35,6 +35,7 @@ pub(crate) fn in_group(
     resources: &Resources,
 ) {
     database::check(sink, members, resources);
+    check_persistent(sink, members, resources);
     let found = members.iter().enumerate();
     let mut found = found.filter_map(|(at, member)| Some((at, member.get_ref().volume()?)));
     let Some((at, volume)) = found.next() else {
@@ -90,6 +91,34 @@ pub(crate) fn in_group(
     }
 }
 
+/// Refuses `persistent` directories that are not on the volume of their group.
+fn check_persistent(sink: &mut Sink<'_>, members: &[Spanned<Member>], resources: &Resources) {
+    let volume = members.iter().find_map(|member| member.get_ref().volume());
+    let mount = volume.map(|at| &resources.volumes[at].mount);
+    for service in members.iter().filter_map(|member| member.get_ref().service()) {
+        let title = resources.name(Member::Service(service));
+        for (from, to) in
+            resources.services[service].layout().iter().flat_map(|layout| &layout.persistent)
+        {
+            let help = match mount {
+                None => "give its group a `[[volume]]`".to_owned(),
+                Some(mount)
+                    if below(to, mount)
+                        && to != mount
+                        && !below(from, mount)
+                        && !below(mount, from) =>
+                {
+                    continue;
+                }
+                Some(mount) => format!(
+                    "write the service's own directory, and then a directory below {mount}: {{ \"/var/lib/app\" = \"{mount}/app\" }}"
+                ),
+            };
+            sink.error(title, format!("`persistent` cannot keep {from} in {to}")).help(help);
+        }
+    }
+}
+
 /// Checks the volume against the root of a service that sees it.
 fn in_root(sink: &mut Sink<'_>, resources: &Resources, volume: usize, service: usize) {
     let (mount, place) = (&resources.volumes[volume].mount, &resources.volume_mounts[volume]);
@@ -111,7 +140,7 @@ fn in_root(sink: &mut Sink<'_>, resources: &Resources, volume: usize, service: u
             ));
     }
     let files = root.files_at.as_ref().filter(|_| files.is_some());
-    let mut needed = root.command.iter().chain(files);
+    let mut needed = root.command.iter().chain(files).chain(root.layout.places.keys());
     if let Some(hidden) = needed.find(|path| below(path, mount))
         && !PROGRAMS.contains(&mount.as_str())
     {

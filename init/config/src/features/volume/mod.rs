@@ -10,6 +10,7 @@ pub(crate) mod sync;
 
 use core::ops::{Range, RangeInclusive};
 use core::time::Duration;
+use std::collections::BTreeSet;
 
 use kodo_engine::config as engine;
 use kodo_node::config::Target;
@@ -25,7 +26,7 @@ use crate::diagnostic::Sink;
 use crate::features::node::Nodes;
 use crate::features::node::partition::PartitionName;
 use crate::shared::changes::{Named, Row, Takes, each, or_none};
-use crate::shared::check::take;
+use crate::shared::check::{take, take_all};
 use crate::shared::entry::Entry;
 use crate::shared::fixed::{id, word};
 use crate::shared::lists::{Unique, too_many};
@@ -41,6 +42,8 @@ const COMPARE: u32 = 30;
 /// The most days between two comparisons. Nothing else finds bad sectors that nobody
 /// reads.
 const COMPARE_MAX: u32 = 365;
+/// The most durable directories of a volume. Each is a mount.
+const DURABLE_MAX: usize = 16;
 /// The partitions of `kodo.img`, from which a node may have started.
 const IMAGE: [&str; 6] = ["kodo-bios", "kodo-esp", "kodo-boot", "kodo-a", "kodo-b", "kodo-state"];
 /// Directories that every service gets from the node.
@@ -63,6 +66,7 @@ pub(crate) struct Table {
     partition: Text<PartitionName>,
     file_system: Option<Text<FileSystem>>,
     mount: Text<Place>,
+    durable: Option<Vec<Text<Place>>>,
     compare: Option<Text<Compare>>,
     shared: Option<Spanned<bool>>,
     start_timeout: Option<Text<Duration>>,
@@ -72,7 +76,7 @@ pub(crate) struct Table {
 /// For hashes. That of a mirrored volume is released; no partition has an empty name.
 impl Serialize for Volume {
     fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let Self { name, mount, store, timeouts } = self;
+        let Self { name, mount, store, timeouts, durable: _ } = self;
         match store {
             _ if *timeouts != [START, STOP] => (name, "", "", store, mount, timeouts).serialize(to),
             Store::Mirrored(partition, compare) => (name, partition, mount, compare).serialize(to),
@@ -171,9 +175,34 @@ pub(crate) fn read(
             Compare::Never => Store::Mirrored(partition, None),
             Compare::Days(days) => Store::Mirrored(partition, Some(days)),
         };
-        enter(sink, all, name, mount, store, timeouts);
+        let durable = durable(sink, table.durable, &mount);
+        enter(sink, all, name, mount, store, timeouts).durable = durable;
     }
     sync::read(sink, synced, all);
+}
+
+/// Reads `durable`, without the directories that are inside others.
+fn durable(
+    sink: &mut Sink<'_>,
+    list: Option<Vec<Text<Place>>>,
+    mount: &Spanned<Place>,
+) -> Vec<String> {
+    let (places, top) = (take_all(sink, list), &mount.get_ref().0);
+    too_many(
+        sink,
+        "durable directories",
+        &Vec::from_iter(places.iter().map(Spanned::span)),
+        DURABLE_MAX,
+    );
+    for place in places.iter().filter(|place| !below(&place.get_ref().0, top)) {
+        sink.error(place, format!("{} is not on the volume", place.get_ref().0))
+.see(mount, "the volume is mounted here")
+.help(format!("write a directory such as \"{top}/uploads\"; a service's `persistent` links other paths to it"));
+    }
+    let paths = BTreeSet::from_iter(places.into_iter().map(|place| place.into_inner().0));
+    let is_outermost =
+        |path: &&String| paths.iter().all(|other| other == *path || !below(path, other));
+    paths.iter().filter(is_outermost).cloned().collect()
 }
 
 fn timeout(
@@ -193,22 +222,25 @@ fn timeout(
     Some(value.into_inner())
 }
 
-fn enter(
+fn enter<'a>(
     sink: &mut Sink<'_>,
-    all: &mut Resources,
+    all: &'a mut Resources,
     name: Spanned<Name>,
     mount: Spanned<Place>,
     store: Store,
     timeouts: [Duration; 2],
-) {
-    all.enter(sink, &name, Member::Volume(all.volumes.len()));
+) -> &'a mut Volume {
+    let position = all.volumes.len();
+    all.enter(sink, &name, Member::Volume(position));
     all.volume_mounts.push(mount.span());
     all.volumes.push(Volume {
         name: name.into_inner().0,
         mount: mount.into_inner().0,
         store,
         timeouts,
+        durable: Vec::new(),
     });
+    &mut all.volumes[position]
 }
 
 /// Refuses a port of a service or the API that a volume needs.
@@ -296,7 +328,7 @@ impl Named for InFile<'_> {
     }
 
     fn rows(&self, _: Option<&Self>) -> Vec<Row> {
-        let Volume { name: _, mount, store, timeouts: [start, stop] } = self.volume;
+        let Volume { name: _, mount, durable, store, timeouts: [start, stop] } = self.volume;
         let partition = self.volume.partition();
         let (compare, size) = match store {
             Store::Mirrored(_, compare) => (*compare, None),
@@ -317,6 +349,7 @@ impl Named for InFile<'_> {
             ("shared", images, self.volume.is_shared().to_string()),
             ("size", images, or_none(&size)),
             ("mount", images, mount.clone()),
+            ("durable", images, each(durable)),
             ("compare", images, compare.map_or("never".to_owned(), |days| days.to_string())),
             ("start_timeout", images, Show(*start).to_string()),
             ("stop_timeout", images, Show(*stop).to_string()),

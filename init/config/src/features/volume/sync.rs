@@ -41,7 +41,7 @@ pub(super) fn read(sink: &mut Sink<'_>, tables: Vec<Entry<Table>>, all: &mut Res
         }
         let store = Store::Synced(size.map_or(SIZE, |size| size.get_ref().0));
         match name.zip(mount) {
-            Some((name, mount)) => enter(sink, all, name, mount, store, [START, STOP]),
+            Some((name, mount)) => _ = enter(sink, all, name, mount, store, [START, STOP]),
             None => all.complete = false,
         }
     }

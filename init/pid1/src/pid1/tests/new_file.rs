@@ -83,7 +83,8 @@ fn a_file_passes_through_unread_and_everybody_goes_over_to_it_at_once() {
     assert!(next::<ToSvc>(&bench.svc).is_none(), "nothing changed yet");
 
     bench.pid1.adopted(hash);
-    assert!(matches!(next(&bench.svc), Some((ToSvc::Setup(list), None)) if list.is_empty()));
+    let Some((ToSvc::Setup, Some(list))) = next(&bench.svc) else { panic!("no services") };
+    assert!(kodo_channel::memory::decode::<Vec<()>>(list).unwrap().is_empty());
     let admin = &sent.admin;
     let Some((relay::FromNode::Setup, Some(setup))) = next(admin) else {
         panic!("no new settings")
@@ -203,7 +204,7 @@ fn what_no_token_depends_on_leaves_the_api_alone() {
     bench.turn();
     assert!(verdict(&sent.admin).unwrap().unwrap().staged);
     bench.pid1.adopted(hash);
-    assert!(matches!(next(&bench.svc), Some((ToSvc::Setup(_), None))));
+    assert!(matches!(next(&bench.svc), Some((ToSvc::Setup, Some(_)))));
     assert!(next::<ToSvc>(&bench.svc).is_none());
 }
 

@@ -8,8 +8,9 @@ use std::fs::{self, File, OpenOptions, Permissions};
 use std::io::{Error, ErrorKind, Read as _, Write as _};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
 
-use kodo_config::files::{Entry, Id, IdHasher};
+use kodo_config::files::{Entry, Id, IdHasher, modified};
 use kodo_config::secrets::hex;
 use kodo_sealed::transfer::{Extent, Range};
 use kodo_sys::Result;
@@ -82,7 +83,8 @@ impl Store {
         let append = || {
             let mut file = OpenOptions::new().create(true).append(true).open(&path)?;
             file.set_permissions(Permissions::from_mode(entry.mode & 0o755))?;
-            file.write_all(new)
+            file.write_all(new)?;
+            file.set_modified(UNIX_EPOCH + Duration::from_secs(modified(&id).into()))
         };
         if let Err(error) = append() {
             return self.remove(&id).and(Err(error));

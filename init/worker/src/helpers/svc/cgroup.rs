@@ -102,6 +102,12 @@ impl Tree {
         Cgroup::make(self.services().join(name), bounds)
     }
 
+    /// Makes the cgroup of a service's commands and jobs. A lack of memory does not kill them all.
+    pub(super) fn make_for_runs(&self, service: &str, bounds: Bounds) -> Result<Cgroup> {
+        let cgroup = self.make(&format!("{service}.run"), bounds)?;
+        limit(&cgroup.path, "memory.oom.group", 0).map(|()| cgroup)
+    }
+
     /// Makes the cgroup of one of the node's own processes. Returns `None` if the table of
     /// processes sets no limits for it.
     pub(super) fn make_own(&self, process: Process) -> Option<Result<Cgroup>> {

@@ -43,9 +43,7 @@ fn wait(setup: ServiceSetup, output: &mut Vec<String>) -> Result<Option<Ended>> 
     check.setup.name = name;
     check.spawn(Token(0), Reason::Start)?;
     let poller = Poller::new()?;
-    for source in
-        check.main.iter().map(|main| &main.pidfd).chain(check.output.iter().map(|output| &output.0))
-    {
+    for source in check.main.iter().map(|main| &main.pidfd).chain(&check.output.pipe) {
         poller.add(source, 0, Interest::Read)?;
     }
     let deadline = clock::boottime() + PATIENCE;
@@ -53,10 +51,7 @@ fn wait(setup: ServiceSetup, output: &mut Vec<String>) -> Result<Option<Ended>> 
     while ended.is_none() && clock::boottime() < deadline {
         poller.wait(&mut Ready::new(), Some(deadline.saturating_sub(clock::boottime())))?;
         ended = process::reap_any().filter(|(pid, _)| check.is_main(*pid)).map(|(_, how)| how);
-        check.output(clock::boottime(), |line, _| {
-            output.push(line.to_owned());
-            true
-        });
+        output.extend(check.output.read(clock::boottime()).0);
     }
     if let Some(main) = check.main.take() {
         main.end();

@@ -2,7 +2,8 @@
 //!
 //! Owns starting, signalling and reaping services and the node's own children, each in a cgroup. It
 //! learns of the end of its own children through their pidfds, and of adopted orphans through
-//! SIGCHLD. It also runs hooks, talks to the processes that run OCF agents, and reads the services'
+//! SIGCHLD. It also runs hooks, jobs and operators' commands,
+//! talks to the processes that run OCF agents, and reads the services'
 //! output. The node decides about restarts, timeouts and their order. PID 1 itself never forks
 //! after boot, because a fork may wait for memory.
 
@@ -12,9 +13,11 @@ pub(crate) mod check;
 mod child;
 mod evidence;
 mod examiner;
+mod jobs;
 mod observers;
 mod output;
 mod room;
+mod runs;
 mod service;
 mod talk;
 
@@ -44,6 +47,8 @@ use self::talk::Closed;
 use super::exit;
 
 const SIGKILL: i32 = 9;
+/// Interval of looks at the clock, while there are runs or jobs.
+const TICK: Duration = Duration::from_secs(1);
 
 const KEY_PID1: u64 = 0;
 /// A process below this one ended.
@@ -56,6 +61,8 @@ const KEY_OUTPUT: u64 = 0x200;
 const KEY_TALK: u64 = 0x300;
 /// Plus the service's position: it sent a readiness notification.
 const KEY_READY: u64 = 0x400;
+/// Plus the number of a run: its operator sent a message, or its job wrote output.
+const KEY_RUN: u64 = 0x500;
 
 pub(crate) fn run(pid1: Link) -> Result<()> {
     let mut helper = Helper::new(pid1, Tree::standard())?;
@@ -72,6 +79,8 @@ struct Helper {
     services: Vec<Service>,
     children: [OwnChild; Process::ALL.len()],
     rooms: Rooms,
+    runs: runs::Runs,
+    jobs: jobs::Jobs,
     observers: Observers,
     examiner: Option<Sender<Task>>,
     /// Started with the first service that has a root.
@@ -92,6 +101,8 @@ impl Helper {
             services: Vec::new(),
             children: Process::ALL.map(OwnChild::new),
             rooms: Rooms::default(),
+            runs: runs::Runs::default(),
+            jobs: jobs::Jobs::default(),
             observers: Observers::default(),
             examiner: None,
             certificates: None,
@@ -104,7 +115,9 @@ impl Helper {
             let now = kodo_sys::clock::boottime();
             let kills = self.services.iter().filter_map(|service| service.killed);
             let kills = kills.map(|(_, due)| due.saturating_sub(now));
-            let look = kills.fold(self.rooms.wake_in(now), Duration::min);
+            let look = kills
+                .chain((!self.runs.is_empty() || !self.jobs.is_empty()).then_some(TICK))
+                .fold(self.rooms.wake_in(now), Duration::min);
             self.poller.wait(&mut ready, Some(look))?;
             for wake in ready.iter() {
                 match wake.key {
@@ -117,6 +130,7 @@ impl Helper {
                         self.signals.take();
                         self.reap()?;
                     }
+                    key if key >= KEY_RUN => self.run_event(key - KEY_RUN)?,
                     key if key >= KEY_READY => self.ready(index(key - KEY_READY))?,
                     key if key >= KEY_TALK => self.talk(index(key - KEY_TALK))?,
                     key if key >= KEY_OUTPUT => self.output(index(key - KEY_OUTPUT))?,
@@ -125,6 +139,8 @@ impl Helper {
             }
             let now = kodo_sys::clock::boottime();
             (0..self.services.len()).try_for_each(|position| self.end_long_kill(position, now))?;
+            self.stop_overdue_runs(now);
+            self.start_due_jobs(now)?;
             for (service, cause) in self.rooms.look(now, &self.services) {
                 self.pid1.send(&FromSvc::Fault(Reason::DirectoryFull, service, cause))?;
             }
@@ -133,7 +149,13 @@ impl Helper {
 
     fn request(&mut self, request: ToSvc, descriptor: Option<OwnedFd>) -> Result<()> {
         match request {
-            ToSvc::Setup(services) => {
+            ToSvc::Run(id) => self.reserve(id, descriptor),
+            ToSvc::Presence(id, presence) => self.set_presence(id, presence),
+            ToSvc::Explain(id, why) => self.explain(usize::from(id.0), why),
+            ToSvc::Setup => {
+                let memory = descriptor.ok_or(std::io::ErrorKind::InvalidInput)?;
+                let services: Vec<Option<ServiceSetup>> = kodo_channel::memory::decode(memory)?;
+                self.set_jobs(&services)?;
                 let mut failure = self.tree.prepare().err();
                 for (number, setup) in services.into_iter().enumerate() {
                     match (self.services.get_mut(number), setup) {
@@ -268,7 +290,7 @@ impl Helper {
             Action::Spawn(_, reason) => match service.spawn(token, *reason) {
                 Ok(true) => {
                     let id = u64::from(id.0);
-                    let output = service.output.as_ref().map(|(reader, _)| reader.as_fd());
+                    let output = service.output.pipe.as_ref().map(AsFd::as_fd);
                     let main = service.main.as_ref().map(|main| main.pidfd.as_fd());
                     let talk = service.talk.as_ref().map(AsFd::as_fd);
                     let awaited = service.awaited.as_ref().map(|(_, says)| says.as_fd());
@@ -392,7 +414,7 @@ impl Helper {
         self.services[position].main_ended();
         let id = ServiceId(u8::try_from(position).unwrap_or(u8::MAX));
         // Its last output is reported before its end.
-        self.output(position)?;
+        (0..output::DRAIN).try_for_each(|_| self.output(position))?;
         if let Some(text) = self.services[position].take_oom_message() {
             let class = Class::alert(EventKind::OutOfMemory, &self.services[position].setup.name);
             self.pid1.send(&FromSvc::Log(class, text))?;
@@ -436,6 +458,8 @@ impl Helper {
                     Ended::Signal(signal) => format!("signal {signal}"),
                 };
                 self.pid1.send(&FromSvc::ChildEnded(which, why))?;
+            } else {
+                self.run_exited(pid, exit)?;
             }
         }
         Ok(())
@@ -487,14 +511,22 @@ impl Helper {
         let Some(service) = self.services.get_mut(position) else {
             return Ok(());
         };
-        let name = service.setup.name.clone();
-        let open = service.output(kodo_sys::clock::boottime(), |line, dropped| {
-            self.observers.output(&name, line, dropped)
-        });
-        if !open && let Some(output) = service.hang_up() {
-            self.poller.remove(&output)?;
+        self.observers.relay((&service.setup.name, ""), &mut service.output, &self.poller)
+    }
+
+    /// Raises or clears the fault of a service that does not run, and logs its last output.
+    fn explain(&mut self, position: usize, why: Option<String>) -> Result<()> {
+        let Some(Service { setup, output, .. }) = self.services.get(position) else {
+            return Ok(());
+        };
+        for line in output.tail().iter().filter(|_| why.is_some()) {
+            self.pid1.send(&FromSvc::Log(
+                Class::WARN,
+                format!("last output of {}: {line}", setup.name),
+            ))?;
         }
-        Ok(())
+        let cause = why.map(|why| output.explain(&why));
+        self.pid1.send(&FromSvc::Fault(Reason::ServiceFailing, setup.name.clone(), cause))
     }
 }
 

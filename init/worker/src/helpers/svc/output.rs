@@ -1,77 +1,125 @@
-//! The output of a service, as lines of limited length at a limited rate.
+//! The output of a service or a job, as lines of limited length at a limited rate.
 //!
-//! Splits the bytes into lines and counts the dropped ones. A service that writes too much loses
-//! lines, but cannot block or slow down anything.
+//! A program that writes too much loses lines, but cannot block or slow down anything.
 
+use std::collections::VecDeque;
+use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 /// Bytes of one line. The rest of a longer one is replaced by [`CUT`].
-pub(super) const LINE: usize = 1024;
+const LINE: usize = 1024;
 const CUT: &str = " [cut]";
-/// Lines that may pass at once.
-const BURST: u32 = 40;
+/// Lines that may pass at once: several tracebacks.
+const BURST: u32 = 500;
 /// Time after which one more line may pass.
 const REFILL: Duration = Duration::from_millis(100);
+/// Bytes of one read.
+const READ: usize = 16 << 10;
+/// Reads that empty a pipe of the usual size, and find its end.
+pub(super) const DRAIN: usize = 5;
+/// The last distinct lines that explain a failure: their number, and their bytes in all.
+const TAIL: (usize, usize) = (10, 500);
 
-/// The output of one service.
-#[derive(Debug)]
-pub(super) struct Lines {
-    line: Vec<u8>,
-    /// Lines that may pass now.
-    credit: u32,
-    refilled: Duration,
-    dropped: u32,
+/// A rate limit for lines.
+#[derive(Debug, Default)]
+pub(super) struct Rate {
+    /// When the whole burst is allowed again.
+    full_at: Duration,
 }
 
-impl Lines {
-    /// The state before the first output.
-    pub(super) fn new(now: Duration) -> Lines {
-        Lines { line: Vec::with_capacity(LINE), credit: BURST, refilled: now, dropped: 0 }
+impl Rate {
+    pub(super) fn allows(&mut self, now: Duration, burst: u32) -> bool {
+        let is_allowed = self.full_at + REFILL <= now + REFILL * burst;
+        if is_allowed {
+            self.full_at = self.full_at.max(now) + REFILL;
+        }
+        is_allowed
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct Output {
+    /// `None` once no process can write.
+    pub(super) pipe: Option<OwnedFd>,
+    line: Vec<u8>,
+    rate: Rate,
+    /// Lines that were lost since the last one that passed.
+    pub(super) dropped: usize,
+    /// It includes dropped lines, and those of earlier runs.
+    tail: VecDeque<String>,
+}
+
+impl Output {
+    /// Begins with the output of a new run.
+    pub(super) fn open(&mut self, pipe: OwnedFd) {
+        *self =
+            Output { pipe: Some(pipe), tail: std::mem::take(&mut self.tail), ..Output::default() };
     }
 
-    /// Takes output. `give` gets each complete line and the number of lines dropped before it. If
-    /// it returns false, the line is dropped too.
-    pub(super) fn take(
-        &mut self,
-        now: Duration,
-        bytes: &[u8],
-        mut give: impl FnMut(&str, u32) -> bool,
-    ) {
-        self.refill(now);
+    /// Reads once, without waiting. Returns the lines that may pass, and the pipe if it has ended.
+    pub(super) fn read(&mut self, now: Duration) -> (Vec<String>, Option<OwnedFd>) {
+        let mut buffer = [0; READ];
+        match self.pipe.as_ref().map(|pipe| kodo_sys::tty::read(pipe, &mut buffer)) {
+            Some(Ok(length @ 1..)) => (self.take(now, &buffer[..length]), None),
+            Some(Err(error)) if kodo_sys::would_block(&error) => (Vec::new(), None),
+            _ => (self.take(now, b"\n"), self.pipe.take()),
+        }
+    }
+
+    fn take(&mut self, now: Duration, bytes: &[u8]) -> Vec<String> {
+        let mut lines = Vec::new();
         for byte in bytes {
             if *byte == b'\n' {
-                self.end_line(&mut give);
+                lines.extend(self.end_line(now));
             } else if self.line.len() < LINE {
                 self.line.push(*byte);
             } else if self.line.len() == LINE {
                 self.line.extend(CUT.bytes());
             }
         }
+        lines
     }
 
-    fn refill(&mut self, now: Duration) {
-        let periods = now.saturating_sub(self.refilled).as_millis() / REFILL.as_millis();
-        if periods > 0 {
-            self.credit =
-                BURST.min(self.credit.saturating_add(u32::try_from(periods).unwrap_or(BURST)));
-            self.refilled = now;
-        }
-    }
-
-    fn end_line(&mut self, give: &mut impl FnMut(&str, u32) -> bool) {
-        let text: String = String::from_utf8_lossy(&self.line)
-            .chars()
-            .filter(|c| !c.is_control() || *c == '\t')
-            .collect();
+    fn end_line(&mut self, now: Duration) -> Option<String> {
+        let text =
+            String::from_utf8_lossy(&self.line).replace(|c: char| c.is_control() && c != '\t', "");
         self.line.clear();
         if text.is_empty() {
-            return;
+            return None;
         }
-        if self.credit > 0 && give(&text, self.dropped) {
-            self.credit -= 1;
-            self.dropped = 0;
-        } else {
-            self.dropped = self.dropped.saturating_add(1);
+        let passing = match (self.rate.allows(now, BURST), self.dropped) {
+            (false, _) => None,
+            (true, 0) => Some(text.clone()),
+            (true, dropped) => Some(format!("{text} ({dropped} earlier lines dropped)")),
+        };
+        self.dropped = if passing.is_some() { 0 } else { self.dropped + 1 };
+        // The frames of a traceback are indented, and would displace its message.
+        if !text.starts_with([' ', '\t']) {
+            self.tail.retain(|known| *known != text);
+            self.tail.push_back(text);
+            self.tail.drain(..self.tail.len().saturating_sub(TAIL.0));
+        }
+        passing
+    }
+
+    /// The last lines, as far as they fit into a message.
+    pub(super) fn tail(&self) -> Vec<&str> {
+        let mut bytes = 0;
+        let lines =
+            self.tail.iter().rev().map(|line| &line[..line.floor_char_boundary(TAIL.1 / 2)]);
+        let mut lines = Vec::from_iter(lines.take_while(|line| {
+            bytes += line.len() + 3;
+            bytes <= TAIL.1
+        }));
+        lines.reverse();
+        lines
+    }
+
+    /// The reason for a failure, followed by the last lines.
+    pub(super) fn explain(&self, why: &str) -> String {
+        match self.tail.is_empty() {
+            true => format!("{why}; it printed nothing"),
+            false => format!("{why}; last output: {}", self.tail().join(" | ")),
         }
     }
 }
@@ -80,35 +128,27 @@ impl Lines {
 mod tests {
     use super::*;
 
-    fn given(lines: &mut Lines, now: Duration, bytes: &[u8]) -> Vec<(String, u32)> {
-        let mut out = Vec::new();
-        lines.take(now, bytes, |line, dropped| {
-            out.push((line.to_owned(), dropped));
-            true
-        });
-        out
-    }
-
     #[test]
     fn lines_come_whole_cut_and_without_control_characters() {
-        let mut lines = Lines::new(Duration::ZERO);
-        assert_eq!(given(&mut lines, Duration::ZERO, b"half"), []);
+        let mut output = Output::default();
+        assert!(output.take(Duration::ZERO, b"half").is_empty());
         assert_eq!(
-            given(&mut lines, Duration::ZERO, b" done\n\nred \x1b[31m\n"),
-            [("half done".into(), 0), ("red [31m".into(), 0)]
+            output.take(Duration::ZERO, b" done\n\nred \x1b[31m\n"),
+            ["half done", "red [31m"]
         );
         let long = [vec![b'x'; 10_000], vec![b'\n']].concat();
-        assert_eq!(given(&mut lines, Duration::ZERO, &long)[0].0, "x".repeat(1024) + " [cut]");
+        assert_eq!(output.take(Duration::ZERO, &long), ["x".repeat(1024) + " [cut]"]);
     }
 
     #[test]
-    fn a_flood_is_counted_not_passed_on() {
-        let mut lines = Lines::new(Duration::ZERO);
+    fn a_flood_is_counted_and_its_last_line_still_explains() {
+        let mut output = Output::default();
+        let flood = "Traceback\n  frame\n".repeat(500) + "KeyError\n";
+        assert_eq!(output.take(Duration::ZERO, flood.as_bytes()).len(), 500);
+        assert_eq!(output.explain("it exited"), "it exited; last output: Traceback | KeyError");
         assert_eq!(
-            given(&mut lines, Duration::ZERO, &b"flood\n".repeat(1000)).len(),
-            BURST as usize
+            output.take(Duration::from_secs(1), b"calm\n"),
+            ["calm (501 earlier lines dropped)"]
         );
-        let later = given(&mut lines, Duration::from_secs(1), b"calm\n");
-        assert_eq!(later, [("calm".into(), 1000 - BURST)]);
     }
 }

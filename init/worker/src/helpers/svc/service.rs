@@ -14,26 +14,27 @@ use std::time::Duration;
 use kodo_channel::CHANNEL;
 use kodo_config::cluster::{self as config, Agent, Signal};
 use kodo_engine::surface::Reason;
+use kodo_node::Presence;
 use kodo_node::io::{ActError, Action, ProbeError, Token};
-use kodo_processes::spawn::{filter, give, privileged};
+use kodo_processes::spawn::{filter, privileged};
 use kodo_processes::svc::{Readiness, ServiceSetup};
 use kodo_sys::Result;
 use kodo_sys::confine::{Confinement, Files, Identity};
-use kodo_sys::process::{self, Send, Spawn};
+use kodo_sys::process::{self, Give, Send, Spawn};
 use kodo_sys::ready::{self, Listener};
 use kodo_sys::root::{Home, Root};
 use kodo_sys::seqpacket::{self, Channel};
 use kodo_sys::threads::{self, Doing};
 
 use super::cgroup::{Cgroup, Tree, read_number};
-use super::output::Lines;
+use super::output::Output;
 use super::talk::Talk;
 use crate::helpers::volume::MOUNTED;
 
 const EAGAIN: i32 = 11;
 const ENOMEM: i32 = 12;
 const EBUSY: i32 = 16;
-/// Bytes of each writable directory of a service. They also count as the service's memory.
+/// Default bytes of each writable directory. They also count as the service's memory.
 const ROOM: u64 = 16 << 20;
 /// Bytes of its `/dev/shm`, the same as in container engines. They also count as its memory.
 const SHARED: u64 = 64 << 20;
@@ -51,7 +52,8 @@ pub(super) struct Service {
     pub(super) is_exiting: bool,
     /// The start that waits for the end of that.
     pub(super) next: Option<(Token, Action)>,
-    pub(super) output: Option<(OwnedFd, Lines)>,
+    pub(super) output: Output,
+    pub(super) presence: Presence,
     /// The hooks' end of their channel to the main process, if that has a role.
     roles: Option<Channel>,
     /// Channel to the main process, if it runs an agent.
@@ -105,6 +107,16 @@ fn ask(signal: Signal) -> Send {
     }
 }
 
+/// The descriptors of a program whose output goes to the log.
+pub(super) fn descriptors<'fd>(
+    output: BorrowedFd<'fd>,
+    channel: Option<BorrowedFd<'fd>>,
+) -> Vec<Give<'fd>> {
+    let all =
+        [(1, output), (2, output)].into_iter().chain(channel.map(|channel| (CHANNEL, channel)));
+    all.map(|(number, descriptor)| Give { number, descriptor }).collect()
+}
+
 impl Service {
     pub(super) fn new(setup: ServiceSetup, tree: &Tree) -> Result<Service> {
         let cgroup = tree.make(&setup.name, setup.bounds)?;
@@ -115,7 +127,8 @@ impl Service {
             killed: None,
             is_exiting: false,
             next: None,
-            output: None,
+            output: Output::default(),
+            presence: Presence::Absent,
             roles: None,
             talk: None,
             awaited: None,
@@ -170,15 +183,14 @@ impl Service {
         let child = self.run(
             (&self.setup.program, &self.setup.arguments),
             &why,
-            writer.as_fd(),
-            own.as_ref().map(Channel::as_fd),
+            &descriptors(writer.as_fd(), own.as_ref().map(Channel::as_fd)),
+            &self.cgroup,
             None,
         )?;
         self.awaited = listener.map(|listener| (token, listener));
         self.words = Some(writer);
-        let now = kodo_sys::clock::boottime();
         self.main = Some(child);
-        self.output = Some((reader, Lines::new(now)));
+        self.output.open(reader);
         match ours {
             Some(channel) if self.setup.agent => self.talk = Some(Talk::new(channel)),
             ours => self.roles = ours,
@@ -186,14 +198,32 @@ impl Service {
         Ok(true)
     }
 
-    /// Runs a program as this service's user, in its cgroup. It gets the root of the process
+    /// Runs a command once, in a new root like that of the service. So it outlasts the service's restarts.
+    pub(super) fn run_once(
+        &self,
+        command: &[String],
+        event: &str,
+        cgroup: &Cgroup,
+        descriptors: &[Give<'_>],
+    ) -> Result<process::Child> {
+        let arguments = crate::start::arguments(false, &[], command);
+        self.run(
+            (config::Root::STARTER, &arguments),
+            &[format!("KODO_EVENT={event}")],
+            descriptors,
+            cgroup,
+            None,
+        )
+    }
+
+    /// Runs a program as this service's user. It gets the root of the process
     /// `beside` which it runs, or a new one.
     fn run(
         &self,
         (program, arguments): (&str, &[String]),
         why: &[String],
-        words: BorrowedFd<'_>,
-        channel: Option<BorrowedFd<'_>>,
+        descriptors: &[Give<'_>],
+        cgroup: &Cgroup,
         beside: Option<&process::Child>,
     ) -> Result<process::Child> {
         let mut environment = vec![
@@ -209,11 +239,11 @@ impl Service {
         let home = root.map(|root| Root {
             directory: PathBuf::from(&root.directory),
             writable: root.writable.iter().map(PathBuf::from).collect(),
-            room: ROOM,
+            room: root.writable_size.unwrap_or(ROOM),
             shared: SHARED.min(self.setup.bounds.memory.unwrap_or(SHARED)),
             own_program: [Agent::RUNNER, config::Root::STARTER]
                 .into_iter()
-                .find(|own| self.setup.program == *own)
+                .find(|own| program == *own)
                 .map(PathBuf::from),
             shown: root
                 .volume
@@ -221,8 +251,6 @@ impl Service {
                 .map(|(volume, at)| (Path::new(MOUNTED).join(volume), PathBuf::from(at))),
             hidden: PathBuf::from(MOUNTED),
         });
-        let mut descriptors = vec![give(1, &words), give(2, &words)];
-        descriptors.extend(channel.iter().map(|channel| give(CHANNEL, channel)));
         Spawn {
             program: Path::new(program),
             environment: &environment,
@@ -232,7 +260,7 @@ impl Service {
                 (Some(_), Some(main)) => Home::With(main.pidfd.as_fd()),
                 (Some(root), None) => Home::Own(root),
             },
-            cgroup: Some(self.cgroup.directory.as_fd()),
+            cgroup: Some(cgroup.directory.as_fd()),
             confinement: Some(Confinement {
                 identity: Identity {
                     user: self.setup.identity.user,
@@ -254,7 +282,7 @@ impl Service {
                 filter: self.setup.filter.as_deref().map(filter).transpose()?,
             }),
             oom_score: 500,
-            ..privileged(arguments, &descriptors)
+            ..privileged(arguments, descriptors)
         }
         .start()
     }
@@ -323,7 +351,13 @@ impl Service {
             Purpose::Role(..) => Some(self.roles.as_ref().ok_or(ActError::Absent)?.as_fd()),
             Purpose::Probe(_) | Purpose::BeforeStop => None,
         };
-        let run = self.run((path, program), &why, words.as_fd(), channel, Some(main));
+        let run = self.run(
+            (path, program),
+            &why,
+            &descriptors(words.as_fd(), channel),
+            &self.cgroup,
+            Some(main),
+        );
         let child = run.map_err(|error| ActError::Errno(kodo_sys::errno(&error)))?;
         self.companions.push((purpose, child));
         Ok(())
@@ -420,30 +454,5 @@ impl Service {
             // This fails only if the process is gone.
             let _ = process::signal(&main.pidfd, Send::Kill);
         }
-    }
-
-    /// Reads its output. Returns false when no process can write any more.
-    pub(super) fn output(
-        &mut self,
-        now: Duration,
-        mut give: impl FnMut(&str, u32) -> bool,
-    ) -> bool {
-        let Some((reader, lines)) = &mut self.output else {
-            return true;
-        };
-        let mut buffer = [0; 4096];
-        match kodo_sys::tty::read(&*reader, &mut buffer) {
-            Ok(0) => false,
-            Ok(len) => {
-                lines.take(now, &buffer[..len], &mut give);
-                true
-            }
-            Err(error) => kodo_sys::would_block(&error),
-        }
-    }
-
-    /// Stops reading its output.
-    pub(super) fn hang_up(&mut self) -> Option<OwnedFd> {
-        self.output.take().map(|(reader, _)| reader)
     }
 }

@@ -40,6 +40,7 @@ struct Bench {
     link: Link,
     /// What the admin process would get.
     admin: Link,
+    lines: std::collections::VecDeque<String>,
     tree: PathBuf,
 }
 
@@ -58,7 +59,8 @@ fn bench_of(script: &str, edit: impl FnOnce(&mut ServiceSetup), test: impl FnOnc
     let helper =
         std::thread::spawn(move || Helper::new(Link::new(theirs), Tree::at(at)).unwrap().serve());
     let (admin, output) = seqpacket::pair().unwrap();
-    let mut bench = Bench { admin: Link::new(admin), link: Link::new(ours), tree };
+    let mut bench =
+        Bench { admin: Link::new(admin), link: Link::new(ours), lines: Default::default(), tree };
     let mut setup = ServiceSetup {
         open_files: 4096,
         name: "web".into(),
@@ -81,11 +83,13 @@ fn bench_of(script: &str, edit: impl FnOnce(&mut ServiceSetup), test: impl FnOnc
         before_stop: Vec::new(),
         probe: Vec::new(),
         notifies: false,
+        jobs: Vec::new(),
     };
     edit(&mut setup);
     let observer = ToSvc::Observer(kodo_processes::Process::Admin);
     bench.link.send_with(&observer, Some(kodo_sys::AsFd::as_fd(&output))).unwrap();
-    bench.send_request(&ToSvc::Setup(vec![Some(setup)]));
+    let services = kodo_channel::memory::encode(&vec![Some(setup)]).unwrap();
+    bench.link.send_with(&ToSvc::Setup, Some(kodo_sys::AsFd::as_fd(&services))).unwrap();
     test(&mut bench);
     bench.send_request(&ToSvc::Act(Token(999), Action::Kill(WEB)));
     bench.until(|heard| matches!(heard, FromSvc::Done(Token(999), Ok(()))));
@@ -110,9 +114,12 @@ impl Bench {
         loop {
             assert!(begun.elapsed() < SILENCE, "neither the helper nor the service says anything");
             let has_message = self.link.is_readable_within(Some(Duration::from_millis(5))).unwrap();
-            if let Ok(Some(kodo_processes::admin::FromNode::Output { line, .. })) =
+            if let Ok(Some(kodo_processes::admin::FromNode::Output { lines, .. })) =
                 self.admin.take()
             {
+                self.lines.extend(lines);
+            }
+            if let Some(line) = self.lines.pop_front() {
                 return FromSvc::LastOutput(vec![line]);
             }
             // A test machine may not delegate its controllers to cgroup v2.

@@ -10,10 +10,10 @@ use kodo_sys::clock;
 use kodo_sys::mount::{self, Guard};
 
 use super::tools::{end, run};
-use super::{MOUNTED, Outcome, Volume, format, partition};
+use super::{MOUNTED, Outcome, Volume, durable, format, partition};
 
 /// Everybody may create files in the volume's first directory, and remove their own.
-const MODE: u32 = 0o1777;
+pub(super) const MODE: u32 = 0o1777;
 /// Time for the last users of a volume to end. The kernel may end them after their processes.
 const RELEASED: Duration = Duration::from_secs(10);
 /// The part of `start_timeout` that a check leaves, for a node that cannot undo a start resets itself.
@@ -32,8 +32,10 @@ pub(super) fn prepare() -> kodo_sys::Result<()> {
     mount::mount("tmpfs", directory, "mode=0755,size=64k", Guard::Strict)
 }
 
-/// Bounds the time that an unmount takes, on a node with much memory.
+/// Bounds the age of data that is not on the disks yet, and the time that an unmount takes.
 pub(super) fn limit_dirty_memory() -> kodo_sys::Result<()> {
+    std::fs::write("/proc/sys/vm/dirty_expire_centisecs", "200")?;
+    std::fs::write("/proc/sys/vm/dirty_writeback_centisecs", "100")?;
     if default_dirty_limit(&std::fs::read_to_string("/proc/meminfo")?) > Some(DIRTY) {
         std::fs::write("/proc/sys/vm/dirty_background_bytes", (DIRTY / 4).to_string())?;
         std::fs::write("/proc/sys/vm/dirty_bytes", DIRTY.to_string())?;
@@ -53,6 +55,7 @@ pub(crate) fn place(volume: &str) -> PathBuf {
 
 /// Checks and mounts a volume that this node alone may write to. Returns whether it should [`grow`].
 pub(super) fn mount(device: &Path, kind: FileSystem, volume: &Volume) -> Outcome<bool> {
+    let deadline = clock::boottime() + volume.start_timeout.saturating_sub(AFTER_CHECK);
     let found = format::ensure(device, kind, |text| volume.log(Class::INFO, text))?;
     if found.sector < partition::sector_size(device) {
         return Err(kodo_node::io::Problem::SectorSize.text().to_owned());
@@ -65,7 +68,13 @@ pub(super) fn mount(device: &Path, kind: FileSystem, volume: &Volume) -> Outcome
     let place = place(&volume.name);
     let mounted = || {
         std::fs::create_dir_all(&place)?;
-        mount::mount_device(device, kind.name(), &place)?;
+        let options = if kind == FileSystem::Ext4 { c"commit=2" } else { c"" };
+        // XFS ignores the inode's flag when it renames or removes a file.
+        let syncs_directories = kind == FileSystem::Xfs && !volume.durable.is_empty();
+        mount::mount_device(device, kind.name(), &place, options, syncs_directories)?;
+        if kind == FileSystem::Xfs {
+            std::fs::write("/proc/sys/fs/xfs/xfssyncd_centisecs", "200")?;
+        }
         // A file system that was made for a user stays as it is.
         match std::fs::metadata(&place)?.uid() {
             0 => std::fs::set_permissions(&place, PermissionsExt::from_mode(MODE)),
@@ -73,7 +82,7 @@ pub(super) fn mount(device: &Path, kind: FileSystem, volume: &Volume) -> Outcome
         }
     };
     mounted().map_err(|error| format!("{} cannot be mounted: {error}", kind.name()))?;
-    volume.archives.mounted(volume)?;
+    volume.archives.mounted(volume, deadline)?;
     Ok(partition::size(device).saturating_sub(found.size) > SLACK)
 }
 
@@ -82,7 +91,9 @@ pub(super) fn unmount(volume: &Volume, release: impl Fn() -> Outcome) -> Outcome
     volume.archives.unmounting();
     let end = clock::boottime() + RELEASED;
     loop {
-        let unmounted = mount::unmount(&place(&volume.name)).map_err(|error| error.to_string());
+        let unmounted = durable::detach(volume)
+            .and_then(|()| mount::unmount(&place(&volume.name)))
+            .map_err(|error| error.to_string());
         match unmounted.and_then(|()| release()) {
             Err(_) if clock::boottime() < end => clock::sleep(PAUSE),
             done => return done.map_err(|why| format!("it cannot be unmounted: {why}")),

@@ -7,6 +7,7 @@
 
 mod archive;
 mod disk;
+mod durable;
 mod file_system;
 mod format;
 mod heartbeat;
@@ -142,6 +143,8 @@ impl Worker {
             id,
             name: setup.name,
             start_timeout: setup.start_timeout,
+            durable: setup.durable,
+            owners: setup.owners,
             node: Arc::clone(node),
             archives: archives.clone(),
         };
@@ -214,6 +217,8 @@ struct Volume {
     id: VolumeId,
     name: String,
     start_timeout: Duration,
+    durable: Vec<String>,
+    owners: Vec<(String, (u32, u32))>,
     node: Arc<Node>,
     archives: Archives,
 }

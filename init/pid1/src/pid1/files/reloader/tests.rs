@@ -242,3 +242,25 @@ fn handler_is_awaited_only_if_there_was_one_and_not_after_a_stop() {
     reloader.handle_stop();
     assert_eq!(reloader.poll(LIMIT), None);
 }
+
+#[test]
+fn process_that_starts_with_the_new_files_gets_no_signal() {
+    let mut reloader = Reloader::default();
+    reloader.handle_start(START);
+    reloader.handle_stop();
+    reloader.handle_request(START);
+    assert!(matches!(reloader.poll(START), Some(Output::Signal(_))));
+    reloader.handle_attempt(START, None);
+    reloader.handle_start(LIMIT);
+    reloader.handle_check(LIMIT, Ok(Routes::default()));
+    assert_eq!(reloader.poll(LIMIT), None);
+}
+
+#[test]
+fn signal_that_is_ignored_before_the_installation_ends_no_trial() {
+    let mut reloader = Reloader::default();
+    reloader.handle_request(Duration::ZERO);
+    reloader.handle_trial(LIMIT, 1, PERIOD);
+    assert_eq!(reloader.poll(LIMIT), Some(Output::Signal(Readiness::Ignores)));
+    assert!(reloader.handle_attempt(LIMIT, Some(Readiness::Ignores)) && reloader.is_on_trial());
+}

@@ -27,7 +27,7 @@ use kodo_sys::{Result, clock, seqpacket};
 
 use self::child::{Reply, Setup, Stage, Step, Wish};
 use self::staging::Staging;
-use super::{Outcome, Volume, file_system};
+use super::{Outcome, Volume, durable, file_system};
 
 /// Without a request for this long, a transfer ends, and the services start again.
 const IDLE: Duration = Duration::from_secs(30);
@@ -55,8 +55,9 @@ impl Archives {
         let _ = self.0.try_send(Event::Request(relayed, memory));
     }
 
-    /// Finishes an import that a failure interrupted. The services must not start before that.
-    pub(super) fn mounted(&self, volume: &Volume) -> Outcome {
+    /// Finishes an import that a failure interrupted, and sets the durable directories up.
+    /// The services must not start before that.
+    pub(super) fn mounted(&self, volume: &Volume, deadline: Duration) -> Outcome {
         if let Some(staging) = Staging::find(&file_system::place(&volume.name))
             && staging.finish().map_err(|error| format!("an import cannot be finished: {error}"))?
         {
@@ -65,6 +66,7 @@ impl Archives {
                 "finished an interrupted import: its files have replaced the old ones",
             );
         }
+        durable::attach(volume, deadline)?;
         // The thread never ends.
         let _ = self.0.send(Event::Mounted);
         Ok(())
@@ -244,10 +246,15 @@ impl Server<'_> {
         };
         self.volume.log(Class::INFO, "replacing all its files with the imported ones");
         let place = file_system::place(&self.volume.name);
-        let done = Staging::create(&place)
-            .and_then(|staging| staging.commit().and_then(|()| staging.finish()));
+        let done = durable::detach(self.volume)
+            .and_then(|()| Staging::create(&place))
+            .and_then(|staging| staging.commit().and_then(|()| staging.finish()))
+            .and_then(|_| {
+                durable::attach(self.volume, clock::boottime() + self.volume.start_timeout)
+                    .map_err(std::io::Error::other)
+            });
         self.torn = done.is_err();
-        transfer.replaced = Some(done.map(drop).map_err(|error| {
+        transfer.replaced = Some(done.map_err(|error| {
             format!(
                 "the files cannot be replaced: {error}. The services stay down; the next mount tries again: `kodo move` the group"
             )

@@ -83,6 +83,7 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
             order(&access.any()?, &Order::Cleanup { group }, &said)
         }
         Command::Reload { group } => reload(access, &group),
+        Command::Run(asked) => return Ok(crate::run::run(&asked, access)),
         Command::Restart(asked) => crate::restart::run(&asked, access.each()?),
         Command::Balancer(asked) => balancer(access, asked.action),
         Command::Certificate(asked) => crate::certificate::run(asked, &access.any()?),

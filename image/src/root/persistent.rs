@@ -1,0 +1,58 @@
+//! `persistent`: replaces directories of a root by links to the volume, and keeps their content for
+//! the first start.
+
+use kodo_config::cluster::Layout;
+
+use super::{link, put};
+use crate::archive::{Node, Tree};
+use crate::error::{Error, Result};
+
+pub(super) fn relocate(tree: &mut Tree, layout: &Layout) -> Result<()> {
+    for (from, to) in &layout.persistent {
+        let refused = |why: &str, next: &str| {
+            Err(Error::new(format!("cannot make {from} persistent")).because(why).next(next))
+        };
+        let is_inside = |path: &str, other: &str| std::path::Path::new(path).starts_with(other);
+        if layout.persistent.iter().any(|(other, target)| {
+            other != from && (is_inside(from, other) || is_inside(to, target))
+        }) {
+            return refused(
+                "it overlaps another entry of `persistent`",
+                "give each directory its own place on the volume",
+            );
+        }
+        let Some((found, entry)) = tree.find(from) else {
+            link(tree, from, to)?;
+            continue;
+        };
+        if entry.node != Node::Directory {
+            return refused(
+                "it is a file",
+                "name its directory, or point to the volume with `links`",
+            );
+        }
+        for path in tree.below(&found.path) {
+            let Some(mut entry) = tree.get(&path).cloned() else { continue };
+            if let Node::Symlink(target) = &mut entry.node
+                && target.starts_with("..")
+                && let Some(real) = tree.resolve(&path)
+            {
+                *target = format!("/{}", real.path);
+            }
+            // The service copies it, whoever owns it.
+            entry.mode |= if entry.node == Node::Directory { 0o555 } else { 0o444 };
+            if let Some(at) =
+                tree.settle(&format!("{}{to}{}", Layout::SEEDS, &path[found.path.len()..]))
+            {
+                tree.insert(&at, entry);
+            }
+        }
+        tree.remove(&found.path);
+        link(tree, &found.path, to)?;
+    }
+    if layout.persistent.is_empty() {
+        return Ok(());
+    }
+    let list = String::from_iter(layout.persistent.values().map(|to| format!("{to}\n")));
+    put(tree, Layout::SEED_LIST, 0o644, list.into_bytes(), "persistent")
+}

@@ -1,0 +1,59 @@
+//! What programs expect of any system: an account for their user, host names, and `/var/run`.
+
+use kodo_config::start::Identity;
+
+use super::{Wanted, identity, put};
+use crate::archive::{Node, Tree};
+use crate::error::Result;
+
+/// The home directory of a service whose image names none. It is always writable.
+pub(super) fn home(wanted: &Wanted) -> &'static str {
+    if wanted.root.writable.iter().any(|path| path == "/tmp") { "/tmp" } else { "/dev/shm" }
+}
+
+/// Adds what a root lacks. The files in `own` stay as the operator has written them.
+pub(super) fn complete(
+    tree: &mut Tree,
+    own: &Tree,
+    wanted: &Wanted,
+    user: &Identity,
+) -> Result<()> {
+    let (Identity { user, group, .. }, name) = (user, &wanted.name);
+    let mut hosts = String::new();
+    if !tree
+        .content("etc/hosts")
+        .is_some_and(|text| String::from_utf8_lossy(text).contains("localhost"))
+    {
+        hosts += "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n";
+    }
+    let line = |path, id, rest: String| {
+        let name = if identity::has_entry(tree, path, name) {
+            format!("kodo-{name}")
+        } else {
+            name.clone()
+        };
+        (!identity::has_entry(tree, path, &format!("{id}")))
+            .then(|| format!("{name}:x:{id}:{rest}\n"))
+    };
+    for (path, lines) in [
+        ("etc/hosts", Some(hosts + &wanted.hosts)),
+        ("etc/passwd", line("etc/passwd", user, format!("{group}::{}:/bin/sh", home(wanted)))),
+        ("etc/group", line("etc/group", group, String::new())),
+    ] {
+        let Some(lines) = lines.filter(|_| own.get(path).is_none()) else { continue };
+        let old = match tree.get(path).map(|entry| &entry.node) {
+            Some(Node::File(old)) => old.trim_ascii_end(),
+            // A link may lead to a file that is written at the start.
+            Some(_) => continue,
+            None => &[],
+        };
+        let text = [old, b"\n", lines.as_bytes()].concat().trim_ascii_start().to_vec();
+        put(tree, path, 0o644, text, "the cluster file")?;
+    }
+    if let Some(at) =
+        tree.settle("var/run").filter(|at| tree.get(at).is_none() && tree.is_directory("run"))
+    {
+        tree.symlink(&at, "/run", "layout");
+    }
+    Ok(())
+}

@@ -1,0 +1,76 @@
+//! `whole_packages`: which packages and files a root gets without `keep`.
+
+use std::collections::BTreeSet;
+
+use crate::apt::{Package, Packages};
+
+/// What programs expect of every system. No package depends on an essential one.
+const BASE: [&str; 7] =
+    ["ca-certificates", "coreutils", "dash", "grep", "netbase", "sed", "tzdata"];
+/// Dependencies, by name or virtual name, that are kept only if they are named: they install
+/// packages, start daemons, or are services of their own.
+const UNUSED: [&str; 20] = [
+    "adduser",
+    "apache2-bin",
+    "cron-daemon",
+    "dbconfig-common",
+    "dbconfig-mysql",
+    "dbconfig-pgsql",
+    "debconf",
+    "default-mysql-client",
+    "default-mysql-server",
+    "dpkg",
+    "httpd",
+    "init-system-helpers",
+    "logrotate",
+    "mail-transport-agent",
+    "passwd",
+    "postgresql",
+    "systemd",
+    "ucf",
+    "virtual-mysql-client",
+    "virtual-mysql-server",
+];
+
+/// The packages that come with any whole package.
+pub(super) fn base(named: &[String]) -> impl Iterator<Item = String> {
+    BASE.into_iter().filter(|_| !named.is_empty()).map(str::to_owned)
+}
+
+/// The offered packages that satisfy a dependency of a package.
+pub(super) fn dependencies<'a>(
+    name: &str,
+    offers: &'a Packages,
+) -> impl Iterator<Item = &'a Package> + use<'a> {
+    let needs = offers.get(name).map_or(&[][..], |package| &package.needs);
+    offers.values().filter(|package| names(package).any(|name| needs.contains(name)))
+}
+
+fn names(package: &Package) -> impl Iterator<Item = &String> {
+    package.provides.iter().chain([&package.name])
+}
+
+/// All packages that are kept whole for the named ones.
+pub(super) fn with_dependencies(named: &[String], offers: &Packages) -> BTreeSet<String> {
+    let mut open = Vec::from_iter(named.iter().cloned().chain(base(named)));
+    let mut all = BTreeSet::from_iter(open.clone());
+    while let Some(name) = open.pop() {
+        for package in dependencies(&name, offers) {
+            if !names(package).any(|name| UNUSED.contains(&name.as_str()))
+                && all.insert(package.name.clone())
+            {
+                open.push(package.name.clone());
+            }
+        }
+    }
+    all
+}
+
+/// Whether a path of a whole package is kept. Documentation is not, nor are a dependency's translations.
+pub(super) fn includes(path: &str, is_named: bool) -> bool {
+    match path.strip_prefix("usr/share/").and_then(|rest| rest.split('/').next()) {
+        Some("bash-completion" | "bug" | "doc" | "doc-base" | "info" | "lintian" | "man") => false,
+        Some("locale") => is_named,
+        _ => true,
+    }
+}

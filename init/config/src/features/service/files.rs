@@ -1,0 +1,46 @@
+//! A service's `files`: one directory, or a source for each of several places in its root.
+
+use std::collections::BTreeMap;
+
+use serde::Deserialize;
+use toml::Spanned;
+
+use crate::diagnostic::Sink;
+use crate::shared::place::Place;
+use crate::shared::value::Parse as _;
+
+#[derive(Clone, Debug, Deserialize)]
+#[serde(
+    untagged,
+    expecting = "expected a directory in quotes, or a table such as { \"/app\" = \"src\" }"
+)]
+pub(super) enum Files {
+    Directory(String),
+    Places(BTreeMap<String, String>),
+}
+
+/// Returns the directory, which is `.` for a table, and the places of a table.
+pub(super) fn read(
+    sink: &mut Sink<'_>,
+    files: Spanned<Files>,
+) -> (Spanned<String>, BTreeMap<String, String>) {
+    let span = files.span();
+    let (directory, written) = match files.into_inner() {
+        Files::Directory(directory) => (directory, BTreeMap::new()),
+        Files::Places(places) => (if places.is_empty() { "" } else { "." }.to_owned(), places),
+    };
+    if written.values().chain([&directory]).any(|path| path.is_empty() || path.contains('\0')) {
+        sink.error(&span, "`files` is empty")
+            .help("write a directory relative to this file, such as \"site\", or remove the line");
+    }
+    let mut places = BTreeMap::new();
+    for (place, source) in written {
+        if let Ok(Place(place)) = Place::parse(&place) {
+            places.insert(place, source);
+        } else {
+            sink.error(&span, format!("{place:?} is not a path in the service's root file system"))
+                .help("write the absolute path first, and then your file or directory: { \"/app\" = \"src\" }");
+        }
+    }
+    (Spanned::new(span, directory), places)
+}

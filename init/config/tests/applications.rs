@@ -1,0 +1,51 @@
+//! The settings for applications, as changes to the example `wordpress`.
+
+use kodo_config::{Cluster, Severity};
+
+const EXAMPLE: &str = include_str!("../../../image/examples/wordpress/cluster.toml");
+const JOB: &str = "job = [{ name = \"a\", schedule = \"@daily\", command = [\"php\"] }]\nprobe =";
+
+/// The file's hash, or its errors.
+fn parse(old: &str, new: &str) -> Result<u64, String> {
+    assert!(EXAMPLE.contains(old), "{old}");
+    let load = |_, path: &str| Ok(format!("FILE={path}"));
+    Cluster::parse("a.toml", &EXAMPLE.replace(old, new), &load)
+        .map(|cluster| cluster.file_hash())
+        .map_err(|all| {
+            all.iter()
+                .filter(|item| item.severity == Severity::Error)
+                .map(ToString::to_string)
+                .collect()
+        })
+}
+
+#[test]
+fn each_setting_enters_the_hash() {
+    for (old, new) in [
+        ("durable =", "# durable ="),
+        ("persistent =", "# persistent ="),
+        ("wordpress.env", "other.env"),
+        ("config-default.php", "other.php"),
+        ("document_root =", "# document_root ="),
+        ("probe = {", "probe = { host = \"a.test\","),
+        ("probe =", JOB),
+    ] {
+        assert_ne!(parse(old, new).unwrap(), parse("", "").unwrap(), "{new}");
+    }
+}
+
+#[test]
+fn mistakes_are_refused() {
+    for (old, new, message) in [
+        ("[\"/data/wp-content\"]", "[\"/database\"]", "/database is not on the volume"),
+        ("= \"/data/wp-content\"", "= \"/srv/a\"", "`persistent` cannot keep"),
+        ("\"/etc/wordpress/", "\"etc/", "is not a path in the service's root"),
+        ("probe =", "files_at = \"/a\"\nprobe =", "already names its places"),
+        ("probe =", "kind = \"worker\"\nprobe =", "no port to check"),
+        ("probe =", &JOB.replace("@daily", "daily"), "not a valid schedule"),
+        ("probe =", &JOB.replace("php", "php cron.php"), "not a valid command"),
+    ] {
+        let errors = parse(old, new).unwrap_err();
+        assert!(errors.contains(message), "{new}: {errors}");
+    }
+}

@@ -1,0 +1,122 @@
+//! Remembers why a service does not start, for the status.
+
+use core::fmt;
+
+use kodo_engine::surface::{Bar, RunState};
+use kodo_engine::{GroupId, Now};
+use kodo_resource::service::{FailedWhy, ServiceIndex, State};
+
+use crate::config::Target;
+use crate::io::{Exit, ProbeError, ServiceId};
+use crate::node::Node;
+
+/// A start that gives the same wrong page for this long is reported before its timeout.
+const WRONG_PAGE: Now = Now::from_secs(10);
+
+/// What has gone wrong in one run of a service.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Failure {
+    /// `None` while the run lasts.
+    why: Option<FailedWhy>,
+    exit: Option<Exit>,
+    check: Option<ProbeError>,
+}
+
+impl fmt::Display for Failure {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str(match self.why {
+            Some(FailedWhy::Exited | FailedWhy::Spawn) if self.exit.is_some() => {
+                "its main process "
+            }
+            None => "not ready yet",
+            Some(FailedWhy::Spawn) => "it could not be executed",
+            Some(FailedWhy::Exited) => "its main process exited",
+            Some(FailedWhy::NotReady) => "not ready within its start timeout",
+            Some(FailedWhy::Probe) => "its health check failed too often in a row",
+            Some(FailedWhy::Busy) => "it showed no sign of work within its `busy_timeout`",
+            Some(FailedWhy::Deposed) => {
+                "it had to give up the primary role at once; this is not a failure"
+            }
+            Some(FailedWhy::Role) => "its promotion or demotion failed",
+        })?;
+        match (self.exit, self.check) {
+            (Some(exit), _) => write!(f, "{exit}"),
+            (None, Some(check)) => write!(f, "; last health check: {check}"),
+            (None, None) => Ok(()),
+        }
+    }
+}
+
+/// The present run of a service, and the last one that failed.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Attempts {
+    present: Failure,
+    /// Since when its health check has had the present result.
+    checked_at: Now,
+    was_ready: bool,
+    /// With whether that run had been ready.
+    failed: Option<(Failure, bool)>,
+}
+
+impl Attempts {
+    pub(crate) fn handle_spawn(&mut self) {
+        *self = Attempts { failed: self.failed, ..Attempts::default() };
+    }
+
+    pub(crate) fn handle_check(&mut self, now: Now, error: Option<ProbeError>) {
+        if core::mem::replace(&mut self.present.check, error) != error {
+            self.checked_at = now;
+        }
+    }
+
+    pub(crate) fn handle_exit(&mut self, exit: Exit) {
+        self.present.exit = Some(exit);
+    }
+
+    pub(crate) fn handle_ready(&mut self) {
+        (self.was_ready, self.failed) = (true, None);
+    }
+
+    pub(crate) fn handle_failure(&mut self, why: FailedWhy) -> Failure {
+        // After any other failure, the exit is that of the node's own kill.
+        let exit =
+            self.present.exit.filter(|_| matches!(why, FailedWhy::Exited | FailedWhy::Spawn));
+        let failure = Failure { why: Some(why), exit, ..self.present };
+        self.failed = Some((failure, self.was_ready));
+        failure
+    }
+}
+
+impl Node {
+    /// Why a service does not run here, if that is more than one crash. The answer lasts until the service
+    /// is ready, or its group is neither banned from this node nor tried here. Call it every second.
+    pub fn poll_failure(&mut self, service: ServiceId) -> Option<Failure> {
+        let resource = self.resource_of(Target::Service(service))?;
+        let (id, _) = (0..)
+            .zip(&self.config.engine.groups)
+            .find(|(_, group)| group.members.contains(&resource))?;
+        let group = self.engine.group(GroupId(id));
+        let is_banned = matches!(group.bar, Some(Bar::Failed(_)));
+        let attempts = &mut self.attempts[usize::from(service.0)];
+        match self.supervisor.state(ServiceIndex(service.0)) {
+            State::Running => attempts.handle_ready(),
+            State::Stopped
+                if !is_banned && matches!(group.state, RunState::Stopped | RunState::Blocked) =>
+            {
+                *attempts = Attempts::default();
+            }
+            _ => {}
+        }
+        let failed = attempts.failed.filter(|(_, was_ready)| !was_ready || is_banned);
+        let is_wrong_page = |check: ProbeError| {
+            matches!(check, ProbeError::Status(_) | ProbeError::Text | ProbeError::Garbage)
+                && check.overload_symptom().is_none()
+        };
+        let is_stuck = !attempts.was_ready
+            && attempts.present.check.is_some_and(is_wrong_page)
+            && self.now >= attempts.checked_at + WRONG_PAGE;
+        failed
+            .map(|(failure, _)| failure)
+            .or(is_stuck.then_some(Failure { exit: None, ..attempts.present }))
+    }
+}

@@ -1,0 +1,63 @@
+//! Where operators' commands and scheduled jobs may run.
+//!
+//! A command may be the repair of a service that cannot start. So while it runs, that service and the
+//! later ones of its group are parked if they fail. To the engine they have started: the group keeps
+//! its node, its volume and its database.
+
+use kodo_engine::surface::RunState;
+use kodo_resource::service::{ServiceIndex, State};
+use serde::{Deserialize, Serialize};
+
+use crate::config::Target;
+use crate::io::ServiceId;
+use crate::node::Node;
+
+/// How far a service is on this node. Each value allows what the earlier ones do.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
+pub enum Presence {
+    /// Nothing may run in its root: its group is elsewhere, or an import or export needs the volume.
+    #[default]
+    Absent,
+    /// Commands may run. Another node's instance has the jobs.
+    Standby,
+    /// Running jobs may continue, but the service is not ready.
+    Down,
+    /// Jobs may begin.
+    Active,
+}
+
+impl Node {
+    /// How far a service is on this node.
+    #[must_use]
+    pub fn presence(&self, service: ServiceId) -> Presence {
+        let index = ServiceIndex(service.0);
+        let is_unpromoted = |role| self.engine.resource(role) != RunState::Started;
+        match self.supervisor.state(index) {
+            State::Stopped | State::Stopping | State::StopFailed => Presence::Absent,
+            _ if self.holds.iter().any(|hold| hold.includes(index)) => Presence::Absent,
+            _ if self.resource_of(Target::Role(service)).is_some_and(is_unpromoted) => {
+                Presence::Standby
+            }
+            State::Running => Presence::Active,
+            State::Starting | State::Recovering | State::Restarting => Presence::Down,
+        }
+    }
+
+    pub(crate) fn handle_run(&mut self, service: ServiceId, begins: bool) {
+        let count = &mut self.runs[usize::from(service.0)];
+        *count = count.saturating_add_signed(if begins { 1 } else { -1 });
+        for group in &self.config.engine.groups {
+            let (mut is_attended, mut is_concerned) = (false, false);
+            for member in &group.members {
+                let Target::Service(other) = self.config.resources[member.index()] else {
+                    continue;
+                };
+                is_attended |= self.runs[usize::from(other.0)] > 0;
+                is_concerned |= other == service;
+                if is_concerned && is_attended == begins {
+                    self.supervisor.attend(self.now, ServiceIndex(other.0), begins);
+                }
+            }
+        }
+    }
+}

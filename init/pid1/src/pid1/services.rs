@@ -1,0 +1,78 @@
+//! Keeps the svc helper informed: the services' settings, where commands and jobs may run, and why a
+//! service does not start.
+
+use std::collections::BTreeMap;
+
+use kodo_node::io::{Input, ServiceId};
+use kodo_node::{Failure, Presence};
+use kodo_processes::Process;
+use kodo_processes::svc::{ServiceSetup, ToSvc};
+use kodo_sys::{AsFd as _, Result};
+
+use super::{Pid1, Processes};
+
+/// What the svc helper knows, by the services' ids.
+#[derive(Debug, Default)]
+pub(super) struct Services {
+    /// Only of services that have had a command or a job.
+    presence: BTreeMap<u8, Presence>,
+    failures: BTreeMap<u8, Option<Failure>>,
+}
+
+impl Processes {
+    pub(crate) fn send_services(&self, services: &[Option<ServiceSetup>]) -> Result<()> {
+        let memory = kodo_channel::memory::encode(&services)?;
+        self.send_with(Process::Svc, &ToSvc::Setup, Some(memory.as_fd()))
+    }
+}
+
+impl Pid1 {
+    /// Passes the channel of an operator's command from the run process to the svc helper.
+    pub(super) fn run_event(&mut self) {
+        let Some((name, Some(channel))) = self.hear::<String>(Process::Run) else { return };
+        let mut services = (0..).zip(&self.plan.duties.services);
+        let Some((id, _)) =
+            services.find(|(_, setup)| setup.as_ref().is_some_and(|setup| setup.name == name))
+        else {
+            return;
+        };
+        self.services.presence.entry(id).or_default();
+        self.publish_presence();
+        if self.processes.try_send_with(
+            Process::Svc,
+            &ToSvc::Run(ServiceId(id)),
+            Some(channel.as_fd()),
+        ) {
+            self.give(Input::Run(ServiceId(id), true));
+        }
+    }
+
+    pub(super) fn publish_presence(&mut self) {
+        for (&id, known) in &mut self.services.presence {
+            let presence = self.node.presence(ServiceId(id));
+            if presence != *known
+                && self.processes.try_send(Process::Svc, &ToSvc::Presence(ServiceId(id), presence))
+            {
+                *known = presence;
+            }
+        }
+    }
+
+    /// Runs every second.
+    pub(super) fn watch_services(&mut self) {
+        for (id, setup) in (0..).zip(&self.plan.duties.services) {
+            if setup.as_ref().is_some_and(|setup| !setup.jobs.is_empty()) {
+                self.services.presence.entry(id).or_default();
+            }
+            let (failure, known) = (
+                self.node.poll_failure(ServiceId(id)),
+                self.services.failures.entry(id).or_default(),
+            );
+            let explain =
+                || ToSvc::Explain(ServiceId(id), failure.as_ref().map(Failure::to_string));
+            if failure != *known && self.processes.try_send(Process::Svc, &explain()) {
+                *known = failure;
+            }
+        }
+    }
+}

@@ -1,0 +1,269 @@
+//! Commands that run once in a service's root: those of operators, and scheduled jobs.
+//!
+//! The runs of a service share a cgroup beside it, with the same limits. So they do not count as its load,
+//! and their lack of memory does not kill it.
+
+use std::collections::BTreeMap;
+use std::os::fd::{AsFd as _, OwnedFd};
+use std::time::Duration;
+
+use kodo_channel::Link;
+use kodo_config::cluster::Job;
+use kodo_node::Presence;
+use kodo_node::fact::{Class, EventKind, Level};
+use kodo_node::io::{Exit, ServiceId};
+use kodo_processes::spawn::give;
+use kodo_processes::svc::{FromSvc, RunEvent, RunOrder};
+use kodo_sys::poll::Interest;
+use kodo_sys::process::{self, Child, Give, Send};
+use kodo_sys::{Result, clock};
+
+use super::output::{DRAIN, Output};
+use super::service::{Service, descriptors};
+use super::{Helper, KEY_ENDED, KEY_RUN};
+
+/// Time from SIGTERM to SIGKILL.
+const GRACE: Duration = Duration::from_secs(5);
+
+#[derive(Default)]
+pub(super) struct Runs {
+    all: BTreeMap<u64, Run>,
+    count: u64,
+}
+
+struct Run {
+    service: ServiceId,
+    owner: Owner,
+    command: Vec<String>,
+    /// `None` until the operator has sent the command.
+    child: Option<Child>,
+    /// Kept open, so that the command does not take a lost connection for the end of its input.
+    input: Option<OwnedFd>,
+    /// When it gets the next signal.
+    deadline: Duration,
+    /// Why the node has stopped it.
+    stopped: Option<&'static str>,
+}
+
+enum Owner {
+    Operator(Link),
+    Job(String, Output),
+}
+
+impl Runs {
+    pub(super) fn is_empty(&self) -> bool {
+        self.all.is_empty()
+    }
+
+    pub(super) fn has_job(&self, service: ServiceId, job: &str) -> bool {
+        self.all.values().any(|run| {
+            run.service == service && matches!(&run.owner, Owner::Job(name, _) if name == job)
+        })
+    }
+
+    fn insert(&mut self, service: ServiceId, owner: Owner) -> &mut Run {
+        let run = Run {
+            service,
+            owner,
+            command: Vec::new(),
+            child: None,
+            input: None,
+            deadline: Duration::MAX,
+            stopped: None,
+        };
+        self.count += 1;
+        self.all.entry(self.count - 1).or_insert(run)
+    }
+}
+
+impl Run {
+    fn terminate(&mut self, why: &'static str) {
+        if let Some(child) = self.child.as_ref().filter(|_| self.stopped.is_none()) {
+            // This fails only if the process is gone.
+            let _ = process::signal(&child.pidfd, Send::Terminate);
+            (self.stopped, self.deadline) = (Some(why), clock::boottime() + GRACE);
+        }
+    }
+}
+
+impl Helper {
+    fn service(&self, id: ServiceId) -> &Service {
+        &self.services[usize::from(id.0)]
+    }
+
+    /// Takes the channel of an operator's command.
+    pub(super) fn reserve(&mut self, id: ServiceId, channel: Option<OwnedFd>) -> Result<()> {
+        let is_usable = |channel: &OwnedFd| {
+            usize::from(id.0) < self.services.len()
+                && self.poller.add(channel, KEY_RUN + self.runs.count, Interest::Read).is_ok()
+        };
+        let Some(mut link) = channel.filter(is_usable).map(Link::from) else {
+            return self.pid1.send(&FromSvc::RunEnded(id));
+        };
+        if self.service(id).presence > Presence::Absent {
+            link.offer(&RunEvent::Ready, None);
+        }
+        self.runs.insert(id, Owner::Operator(link));
+        Ok(())
+    }
+
+    /// Kills the runs that may not continue. They get no grace, because a failover waits for the volume.
+    pub(super) fn set_presence(&mut self, id: ServiceId, presence: Presence) -> Result<()> {
+        let Some(service) = self.services.get_mut(usize::from(id.0)) else { return Ok(()) };
+        let arrives = std::mem::replace(&mut service.presence, presence) == Presence::Absent;
+        for run in self.runs.all.values_mut().filter(|run| run.service == id) {
+            let needed =
+                if let Owner::Job(..) = run.owner { Presence::Down } else { Presence::Standby };
+            match (&mut run.child, &mut run.owner) {
+                (Some(child), _) if presence < needed => {
+                    child.kill();
+                    run.stopped = Some(
+                        "was killed, because its service is leaving this node or being stopped",
+                    );
+                }
+                (None, Owner::Operator(link)) if arrives && presence >= needed => {
+                    _ = link.offer(&RunEvent::Ready, None);
+                }
+                _ => {}
+            }
+        }
+        self.move_jobs(id, presence >= Presence::Down)
+    }
+
+    fn spawn_run(
+        &self,
+        id: ServiceId,
+        command: &[String],
+        event: &str,
+        descriptors: &[Give<'_>],
+    ) -> Result<Child> {
+        let service = self.service(id);
+        if service.presence == Presence::Absent || service.setup.root.is_none() {
+            return Err(std::io::Error::other(
+                "the service has no root file system on this node now",
+            ));
+        }
+        let cgroup = self.tree.make_for_runs(&service.setup.name, service.setup.bounds)?;
+        let child = service.run_once(command, event, &cgroup, descriptors)?;
+        self.poller.add(&child.pidfd, KEY_ENDED, Interest::Read)?;
+        Ok(child)
+    }
+
+    pub(super) fn start_job(&mut self, id: ServiceId, job: &Job) -> Result<()> {
+        let (reader, writer) = process::pipe(self.service(id).setup.identity.user)?;
+        let child = self.spawn_run(id, &job.command, "JOB", &descriptors(writer.as_fd(), None))?;
+        self.poller.add(&reader, KEY_RUN + self.runs.count, Interest::Read)?;
+        let mut output = Output::default();
+        output.open(reader);
+        let run = self.runs.insert(id, Owner::Job(job.name.clone(), output));
+        (run.child, run.deadline) = (Some(child), clock::boottime() + job.timeout);
+        Ok(())
+    }
+
+    /// Starts an operator's command. Also returns the other ends of its three standard descriptors.
+    fn start_command(&self, id: ServiceId, words: &[String]) -> Result<(Child, [OwnedFd; 3])> {
+        let pipe = || process::blocking_pipe(self.service(id).setup.identity.user);
+        let (input, output, errors) = (pipe()?, pipe()?, pipe()?);
+        let child = self.spawn_run(
+            id,
+            words,
+            "RUN",
+            &[give(0, &input.0), give(1, &output.1), give(2, &errors.1)],
+        )?;
+        Ok((child, [input.1, output.0, errors.0]))
+    }
+
+    /// Handles a job's output, or an operator's message.
+    pub(super) fn run_event(&mut self, number: u64) -> Result<()> {
+        let Some(run) = self.runs.all.get_mut(&number) else { return Ok(()) };
+        let (id, name) = (run.service, &self.services[usize::from(run.service.0)].setup.name);
+        let link = match &mut run.owner {
+            Owner::Job(job, output) => {
+                return self.observers.relay((name, &format!("job {job}: ")), output, &self.poller);
+            }
+            Owner::Operator(link) => link,
+        };
+        let (operator, words) = match (link.take(), &run.child) {
+            (Ok(Some(RunOrder::Start { operator, words })), None) => (operator, words),
+            (_, None) => return self.end_run(number, Err("was not received".into())),
+            (Ok(Some(RunOrder::EndInput)), Some(_)) => {
+                run.input = None;
+                return Ok(());
+            }
+            (_, Some(_)) => {
+                self.poller.remove(&*link)?;
+                run.terminate("was stopped, because `kodo run` has disconnected");
+                return Ok(());
+            }
+        };
+        let text = format!("operator {operator}: run {name} -- {}", words.join(" "))
+            .replace(char::is_control, " ");
+        self.pid1.send(&FromSvc::Log(Class::new(Level::Info, EventKind::Command, ""), text))?;
+        match (self.start_command(id, &words), self.runs.all.get_mut(&number)) {
+            (
+                Ok((started, pipes)),
+                Some(Run { owner: Owner::Operator(link), child, command, input, .. }),
+            ) => {
+                (*child, *command) = (Some(started), words);
+                for (descriptor, pipe) in (0..).zip(&pipes) {
+                    link.offer(&RunEvent::Pipe(descriptor), Some(pipe.as_fd()));
+                }
+                *input = pipes.into_iter().next();
+                Ok(())
+            }
+            (Ok(_), _) => Ok(()),
+            (Err(error), _) => self.end_run(number, Err(format!("could not be started: {error}"))),
+        }
+    }
+
+    pub(super) fn stop_overdue_runs(&mut self, now: Duration) {
+        for run in self.runs.all.values_mut().filter(|run| now >= run.deadline) {
+            match &mut run.child {
+                Some(child) if run.stopped.is_some() => child.kill(),
+                _ => run.terminate("was stopped at its `timeout`"),
+            }
+        }
+    }
+
+    /// Handles the end of a process, if it is that of a run.
+    pub(super) fn run_exited(&mut self, pid: i32, exit: Exit) -> Result<()> {
+        let found = self
+            .runs
+            .all
+            .iter()
+            .find(|(_, run)| run.child.as_ref().is_some_and(|child| child.pid == pid));
+        let Some((&number, run)) = found else { return Ok(()) };
+        let result = run.stopped.map_or(Ok(exit), |why| Err(why.to_owned()));
+        if let Owner::Job(..) = run.owner {
+            (0..DRAIN).try_for_each(|_| self.run_event(number))?;
+        }
+        self.end_run(number, result)
+    }
+
+    /// Forgets a run, which kills the processes that it has left.
+    fn end_run(&mut self, number: u64, result: std::result::Result<Exit, String>) -> Result<()> {
+        let Some(Run { service, owner, command, .. }) = self.runs.all.remove(&number) else {
+            return Ok(());
+        };
+        let has_succeeded = result == Ok(Exit::Code(0));
+        let how = result.as_ref().map_or_else(Clone::clone, Exit::to_string);
+        match owner {
+            Owner::Job(name, output) => {
+                let cause = (!has_succeeded).then(|| output.explain(&format!("it {how}")));
+                self.record_job(service, |job| job.name == name, cause.as_deref())
+            }
+            Owner::Operator(mut link) => {
+                // It is no longer polled if the operator has disconnected.
+                let _ = self.poller.remove(&link);
+                link.offer(&RunEvent::Ended(result), None);
+                if let Some(program) = command.first() {
+                    let text =
+                        format!("run {}: {program:?} {how}", self.service(service).setup.name);
+                    self.pid1.send(&FromSvc::Log(Class::INFO, text))?;
+                }
+                self.record_job(service, |job| has_succeeded && job.command == command, None)?;
+                self.pid1.send(&FromSvc::RunEnded(service))
+            }
+        }
+    }
+}

@@ -1,0 +1,195 @@
+//! The examples `wordpress` and `django`, with curl as their client.
+
+use std::process::Command;
+use std::time::{Duration, Instant};
+
+use kodo_tests_lab::{Cluster, DJANGO, Story, WORDPRESS};
+use serde_json::Value;
+use tempfile::TempDir;
+
+use crate::runs::{command, succeeds};
+
+/// Time for a first start, with the creation of the database.
+const START: Duration = Duration::from_secs(400);
+
+fn boot(cluster: Cluster) -> Story {
+    let story = Story::dark_on(cluster, |options| {
+        options.memory_mb = 1280;
+        options.probe.connect_only();
+    });
+    story.lab.power_on_all().expect("power");
+    story.serving(START);
+    story.settled();
+    story
+}
+
+/// A client with cookies.
+struct Browser {
+    port: u16,
+    home: TempDir,
+}
+
+impl Browser {
+    fn new(story: &Story) -> Browser {
+        Browser {
+            port: story.lab.client().port().expect("a VIP"),
+            home: tempfile::tempdir().expect("a directory"),
+        }
+    }
+
+    /// The body of a successful answer.
+    fn request(&self, path: &str, options: &[&str]) -> Option<String> {
+        let mut curl = Command::new("curl");
+        curl.args(["-fsS", "--noproxy", "*", "-m", "240", "-b", "jar", "-c", "jar"]).args(options);
+        let done = curl
+            .arg(format!("http://127.0.0.1:{}{path}", self.port))
+            .current_dir(&self.home)
+            .output()
+            .expect("curl");
+        print!("{}", String::from_utf8_lossy(&done.stderr));
+        done.status.success().then(|| String::from_utf8_lossy(&done.stdout).into_owned())
+    }
+
+    fn page(&self, path: &str, options: &[&str]) -> String {
+        self.request(path, options).unwrap_or_else(|| panic!("{path} has failed"))
+    }
+}
+
+/// Installs WordPress. Cuts the power right after an upload, while further posts are in flight. Returns
+/// the acknowledged posts and uploads that are not whole afterwards.
+fn lost_in_power_cuts(cluster: Cluster, cuts: usize) -> Vec<String> {
+    let story = boot(cluster);
+    let browser = Browser::new(&story);
+    assert!(browser.page("/", &["-L"]).contains("WordPress &rsaquo; Installation"));
+    let form = "weblog_title=Blog&user_name=admin&admin_password=secret&admin_password2=secret&admin_email=a@example.org";
+    assert!(browser.page("/wp-admin/install.php?step=2", &["-d", form]).contains("Success!"));
+    assert!(browser.page("/wp-includes/js/underscore.min.js", &[]).contains("isEmpty"));
+    browser.page("/wp-login.php", &["-d", "log=admin&pwd=secret"]);
+    let nonce =
+        format!("X-WP-Nonce: {}", browser.page("/wp-admin/admin-ajax.php?action=rest-nonce", &[]));
+    let create = |kind: &str, options: &[&str]| {
+        let answer = browser.request(
+            &format!("/?rest_route=/wp/v2/{kind}"),
+            &[&["-H", &nonce], options].concat(),
+        )?;
+        serde_json::from_str::<Value>(&answer).ok()
+    };
+    let post = |text: String, seconds: &str| {
+        let created =
+            create("posts", &["-m", seconds, "-d", &format!("status=publish&content={text}")])?;
+        Some((format!("/?rest_route=/wp/v2/posts/{}", created["id"]), text))
+    };
+    let upload = |text: String| {
+        let content = format!("{text}\n").repeat(10_000);
+        std::fs::write(browser.home.path().join("note.txt"), &content).expect("a file");
+        let created = create("media", &["-F", "file=@note.txt"]).expect("an upload");
+        let url = created["source_url"].as_str().expect("its URL");
+        (url[url.find("/wp-content").expect("its path")..].to_owned(), content)
+    };
+    let mut acknowledged = Vec::new();
+    for cut in 0..cuts {
+        if cut > 0 {
+            story.power_back(&story.other(&story.serving(START)));
+            story.settled();
+        }
+        let (active, other) = story.roles(START);
+        acknowledged.push(post(format!("before cut {cut}"), "240").expect("a post"));
+        let is_cut = std::sync::atomic::AtomicBool::new(false);
+        std::thread::scope(|scope| {
+            let posts = scope.spawn(|| {
+                let numbers =
+                    (0..20).take_while(|_| !is_cut.load(std::sync::atomic::Ordering::Relaxed));
+                Vec::from_iter(
+                    numbers.filter_map(|number| post(format!("post {number} of cut {cut}"), "20")),
+                )
+            });
+            acknowledged
+                .extend((0..2).map(|number| upload(format!("upload {number} of cut {cut}"))));
+            is_cut.store(true, std::sync::atomic::Ordering::Relaxed);
+            println!("outage: {:?}", story.power_loss(&active, &other, START));
+            acknowledged.extend(posts.join().expect("the posts"));
+        });
+    }
+    println!("{} acknowledged posts and uploads", acknowledged.len());
+    acknowledged.retain(|(path, content)| {
+        !browser.request(path, &[]).is_some_and(|page| page.contains(content))
+    });
+    assert!(
+        succeeds(&story, "mariadb", &["mariadb-dump", "wordpress", "wp_users"])
+            .contains("a@example.org")
+    );
+    story.end();
+    acknowledged.into_iter().map(|(path, _)| path).collect()
+}
+
+#[test]
+#[ignore = "long"]
+fn wordpress_keeps_posts_and_uploads_through_five_power_cuts() {
+    assert_eq!(lost_in_power_cuts(WORDPRESS, 5), [""; 0]);
+}
+
+const JOB: &str = r#"["sh", "-c", "echo $(date +%H:%M) $KODO_NODE >> /data/media/minutes"]"#;
+const ORDINARY: &str = "import getpass, os, socket, ssl, zoneinfo, mysite.settings
+assert ssl.create_default_context().get_ca_certs() and os.access(os.environ['HOME'], os.W_OK)
+print(getpass.getuser(), socket.gethostbyname(socket.gethostname())[:10], zoneinfo.ZoneInfo('Asia/Tokyo'))";
+
+#[test]
+#[ignore = "long"]
+fn django_migrates_dumps_and_runs_no_minute_twice() {
+    let story = boot(DJANGO.with(&[
+        ("30 2 * * *", "* * * * *"),
+        (r#"["django-admin", "clearsessions"]"#, JOB),
+        ("files = \"app\"", "files = \"app\"\nenvironment = { ALLOWED_HOSTS = \"site.test,127.0.0.1\" }\nprobe.host = \"site.test\""),
+    ]));
+    let python = command(&story, "django", &["python", "-vc", ORDINARY]).output().expect("kodo");
+    let imports = String::from_utf8_lossy(&python.stderr);
+    assert_eq!(python.stdout, b"django 192.168.0. Asia/Tokyo\n", "{imports}");
+    assert!(
+        imports.contains("matches /app/mysite/settings.py")
+            && !imports.contains("code object from /"),
+        "{imports}"
+    );
+
+    assert!(
+        succeeds(&story, "django", &["django-admin", "migrate"])
+            .contains("Applying auth.0001_initial... OK")
+    );
+    succeeds(&story, "django", &["django-admin", "createsuperuser", "--noinput"]);
+    let browser = Browser::new(&story);
+    let token = "a".repeat(32);
+    let form = format!("username=admin&password=kodo-example-root&csrfmiddlewaretoken={token}");
+    browser.page("/login/?next=/", &["-b", &format!("csrftoken={token}"), "-d", &form]);
+    assert!(browser.page("/static/admin/css/base.css", &[]).contains("body"));
+
+    // Each row is compressed on the disk.
+    succeeds(
+        &story,
+        "postgresql",
+        &[
+            "psql",
+            "-c",
+            "create table bulk as select repeat(md5(n::text), 3200) from generate_series(1, 1000) n",
+        ],
+    );
+    let began = Instant::now();
+    let dump = command(&story, "postgresql", &["pg_dump"]).output().expect("kodo");
+    println!("pg_dump: {} bytes in {:?}", dump.stdout.len(), began.elapsed());
+    assert!(dump.status.success(), "{}", String::from_utf8_lossy(&dump.stderr));
+    assert_eq!(
+        dump.stdout.split(|byte| *byte == b'\n').filter(|row| row.len() == 102_400).count(),
+        1000
+    );
+
+    // The failover follows a run at once, so the other node arrives within the same minute.
+    let next_run = "f=/data/media/minutes; old=$(cat $f); for n in $(seq 200); do [ \"$old\" = \"$(cat $f)\" ] || exec cat $f; sleep 1; done; false";
+    let (active, other) = story.roles(START);
+    succeeds(&story, "django", &["sh", "-c", next_run]);
+    story.power_loss(&active, &other, START);
+    let runs = succeeds(&story, "django", &["sh", "-c", next_run]);
+    let minutes = std::collections::BTreeSet::from_iter(runs.lines().map(|line| &line[..5]));
+    assert!(
+        minutes.len() == runs.lines().count() && runs.contains(&active) && runs.contains(&other)
+    );
+    assert!(browser.page("/", &[]).contains("Site administration"));
+    story.end();
+}

@@ -1,0 +1,214 @@
+//! `kodo run`, jobs, durable directories and failed starts, with a shell script as the application.
+
+use std::io::{BufRead as _, BufReader, Write as _};
+use std::process::{Child, Command, Stdio};
+
+use kodo_tests_lab::{Cluster, MARIADB, Story, Told};
+
+use crate::sql::SLOW;
+
+/// It cannot start before its "migration".
+const SHOP: &str = r#"name = "shop"
+debian = ["busybox"]
+links = { "/bin/sh" = "/usr/bin/busybox", "/bin/cat" = "/usr/bin/busybox", "/bin/mv" = "/usr/bin/busybox", "/bin/sleep" = "/usr/bin/busybox" }
+command = "/bin/sh"
+arguments = ["-c", "[ -e /data/index.html ] && exec busybox httpd -f -h /data; busybox seq 300; echo no such table; exit 3"]
+user = 1000
+persistent = { "/srv/uploads" = "/data/uploads" }
+environment = { COLOUR = "blue" }
+job = [
+    { name = "slow", schedule = "* * * * *", command = ["sh", "-c", "[ ! -e /data/hang ] || { echo stuck; sleep 999; }"], timeout = "65s" },
+]
+
+[[service]]
+name = "worker"
+kind = "worker"
+debian = ["busybox"]
+command = "/usr/bin/busybox"
+arguments = ["sh", "-c", "[ -e /data/index.html ] && exec busybox sleep 9999"]
+user = 1000"#;
+/// The token is "viewer-token".
+const VIEWER: &str = "[[admin.token]]\nname = \"viewer\"\nrole = \"viewer\"\n\
+    sha256 = \"d036bd6d01a1cae081d39a2f8dab751dc042de814fd60df31fcb553170950f29\"\n[watchdog]";
+const CLUSTER: Cluster = MARIADB.serving(&[80]).with(&[
+    ("name = \"mariadb\"\nrecipe = \"mariadb-volume\"\nport = 3306", SHOP),
+    ("\"mariadb\", \"vip\"", "\"shop\", \"worker\", \"vip\""),
+    ("mount = \"/data\"", "mount = \"/data\"\ndurable = [\"/data/uploads\"]"),
+    ("[watchdog]", VIEWER),
+]);
+
+pub(crate) fn command(story: &Story, service: &str, words: &[&str]) -> Command {
+    story
+        .kodo_command(&[&["run", "--cluster", story.cluster_file(), service, "--"], words].concat())
+}
+
+pub(crate) fn succeeds(story: &Story, service: &str, words: &[&str]) -> String {
+    let Told { code, text } = story.run_kodo(&mut command(story, service, words));
+    assert_eq!(code, 0, "{text}");
+    text
+}
+
+fn shell(story: &Story, script: &str) -> String {
+    succeeds(story, "shop", &["sh", "-c", script])
+}
+
+/// Starts a script, and waits for its first line.
+fn started(story: &Story, script: &str) -> Child {
+    let mut kodo = command(story, "shop", &["sh", "-c", script]);
+    let mut child = kodo
+        .stdin(Stdio::piped())
+        .stdout(Stdio::piped())
+        .stderr(Stdio::piped())
+        .spawn()
+        .expect("kodo");
+    assert!(BufReader::new(child.stdout.as_mut().expect("a pipe")).lines().next().is_some());
+    child
+}
+
+pub(crate) fn has_problem(story: &Story, node: &str, words: &[&str]) {
+    story.status(node, words[0], SLOW, |status| {
+        let mut problems = status["problems"].as_array()?.iter().map(ToString::to_string);
+        problems.find(|problem| words.iter().all(|word| problem.contains(word)))
+    });
+}
+
+/// Boots the shop, sees it fail on both nodes, and repairs it.
+fn migrated(cluster: Cluster) -> Story {
+    let story = Story::dark_on(cluster, |options| {
+        options.memory_mb = 256;
+        options.probe.connect_only();
+    });
+    story.lab.power_on_all().expect("power");
+    for node in ["node1", "node2"] {
+        has_problem(
+            &story,
+            node,
+            &[
+                "service-failing",
+                &format!("{node}: service shop"),
+                "exited with status 3",
+                "no such table",
+            ],
+        );
+    }
+    assert!(story.kodo(&["log", "--warnings"]).text.contains("no such table"));
+    let output = story.kodo_command(&["log", "--service", "shop"]).output().expect("kodo").stdout;
+    let output = String::from_utf8_lossy(&output);
+    assert!((1..=300).all(|line| output.contains(&format!(" {line}\n"))), "{output}");
+    // It outlasts the failed start.
+    shell(&story, "sleep 5; echo open > /data/index.html");
+    assert_eq!(story.kodo(&["cleanup", "database"]).code, 0);
+    story.settled();
+    story
+}
+
+/// Imports the volume, writes in several ways, and cuts the power at once.
+fn durable_writes_survive(story: &Story) {
+    shell(story, "cd /srv/uploads; busybox mkdir old; echo imported > old/appended");
+    let home = tempfile::tempdir().expect("a directory");
+    let archive = home.path().join("data.tar").display().to_string();
+    for (direction, flag) in [("export", "--stop"), ("import", "--yes")] {
+        assert_eq!(
+            story
+                .kodo(&[
+                    "volume",
+                    "data",
+                    direction,
+                    &archive,
+                    flag,
+                    "--cluster",
+                    story.cluster_file()
+                ])
+                .code,
+            0
+        );
+    }
+    story.settled();
+    let (active, other) = story.roles(SLOW);
+    shell(
+        story,
+        "echo unsynced > /data/plain; sleep 8; cd /srv/uploads/old; echo more >> appended; \
+        echo moved > /data/moved; mv /data/moved .; echo renamed > temporary; mv temporary renamed",
+    );
+    story.power_loss(&active, &other, SLOW);
+    assert_eq!(
+        shell(story, "cd /srv/uploads/old; cat /data/plain appended moved renamed"),
+        "unsynced\nimported\nmore\nmoved\nrenamed\n"
+    );
+}
+
+#[test]
+fn command_repairs_a_service_that_cannot_start() {
+    let story = migrated(CLUSTER);
+    let ((active, other), before) = (story.roles(SLOW), story.now());
+    let script = "echo $COLOUR-$(busybox whoami)-$KODO_NODE; echo > /new || exit 7";
+    let told = story.run_kodo(&mut command(&story, "shop", &["sh", "-c", script]));
+    assert!(
+        told.code == 7
+            && told.text.starts_with(&format!("blue-shop-{active}\n"))
+            && told.text.contains("Read-only")
+    );
+    story.says(&active, "operator operator: run shop -- sh -c echo $COLOUR", before, SLOW);
+    assert!(!story.is_on_the_wire(before, "blue-shop"));
+    assert_eq!(story.run_kodo(&mut command(&story, "shop", &["typo"])).code, 127);
+
+    let mut cat = started(&story, "echo; cat");
+    let (mut input, bytes) = (
+        cat.stdin.take().expect("a pipe"),
+        Vec::from_iter((0..500_000_u32).flat_map(u32::to_le_bytes)),
+    );
+    let sent = bytes.clone();
+    std::thread::spawn(move || input.write_all(&sent));
+    assert!(cat.wait_with_output().expect("its end").stdout == bytes);
+
+    let viewer =
+        story.run_kodo(command(&story, "shop", &["cat"]).env("KODO_TOKEN", "viewer-token"));
+    assert!(viewer.code == 125 && viewer.text.contains("is a viewer's"));
+    let file = tempfile::NamedTempFile::new().expect("a file");
+    let text = std::fs::read_to_string(story.cluster_file()).expect("the cluster file");
+    std::fs::write(&file, text.replace("6578616d706c6521206e", "0078616d706c6521206e"))
+        .expect("another key");
+    let keyless =
+        story.kodo(&["run", "--cluster", &file.path().to_string_lossy(), "shop", "--", "cat"]);
+    assert!(keyless.code == 125 && keyless.text.contains("not sealed with this cluster's key"));
+
+    let mut interrupted = started(&story, "trap '' TERM; echo; cat; echo > /data/whole");
+    let _input = interrupted.stdin.take();
+    interrupted.kill().and_then(|()| interrupted.wait()).expect("its end");
+    story.says(&active, "`kodo run` has disconnected", before, SLOW);
+    shell(&story, "[ ! -e /data/whole ]");
+
+    let left = started(&story, "cd /data; echo; sleep 999");
+    story.moves("database", &active, &other, SLOW);
+    let ended = left.wait_with_output().expect("its end");
+    assert!(
+        ended.status.code() == Some(125)
+            && String::from_utf8_lossy(&ended.stderr).contains("leaving this node"),
+        "{ended:?}"
+    );
+    durable_writes_survive(&story);
+    story.end();
+}
+
+#[test]
+#[ignore = "long"]
+fn durable_writes_survive_on_xfs() {
+    let story =
+        migrated(CLUSTER.changed().with(&[("durable =", "file_system = \"xfs\"\ndurable =")]));
+    durable_writes_survive(&story);
+    story.end();
+}
+
+#[test]
+#[ignore = "long"]
+fn hanging_job_is_not_started_twice_and_is_a_problem() {
+    let story = migrated(CLUSTER);
+    let (active, before) = (story.serving(SLOW), story.now());
+    shell(&story, "echo > /data/hang");
+    story.says(&active, "job shop/slow is skipped", before, 2 * SLOW);
+    has_problem(&story, &active, &["job-failed", "was stopped at its `timeout`", "stuck"]);
+    shell(&story, "busybox rm /data/hang");
+    story.says(&active, "job shop/slow: its failure is cleared", before, SLOW);
+    story.settled();
+    story.end();
+}
