@@ -233,10 +233,21 @@ impl Tree {
 
     /// Bytes of all files. Hard links count once.
     pub fn size(&self) -> u64 {
+        self.size_in_blocks_of(1)
+    }
+
+    /// The same in a node's memory, where each file takes whole pages.
+    pub(crate) fn resident_size(&self) -> u64 {
+        self.size_in_blocks_of(4096)
+    }
+
+    fn size_in_blocks_of(&self, block: u64) -> u64 {
         let names = self.names();
         let shared = |content: &Arc<Vec<u8>>| names[&Arc::as_ptr(content)].1;
         let file = |(at, entry): (usize, &Entry)| match &entry.node {
-            Node::File(content) if shared(content) == at => content.len() as u64,
+            Node::File(content) if shared(content) == at => {
+                (content.len() as u64).next_multiple_of(block)
+            }
             _ => 0,
         };
         self.entries.values().enumerate().map(file).sum()
@@ -372,7 +383,7 @@ mod tests {
         let entry = tree.get("b").expect("b").clone();
         tree.insert("a", entry.clone());
         tree.insert("c", entry);
-        assert_eq!(tree.size(), 7);
+        assert_eq!((tree.size(), tree.resident_size()), (7, 4096));
         let sizes: Vec<_> = listing(&tree.to_cpio().expect("archive"))
             .into_iter()
             .map(|(name, _, size)| (name, size))

@@ -269,7 +269,7 @@ fn assemble(
     // form until it is done. With less memory, files at the end are missing (`Initramfs unpacking
     // failed`).
     let least = |packed: u64, trees: &[&Tree]| {
-        kernel_memory + packed + 2 * trees.iter().map(|tree| tree.size()).sum::<u64>()
+        kernel_memory + packed + 2 * trees.iter().map(|tree| tree.resident_size()).sum::<u64>()
     };
     let memory = least(size, &trees);
     report.push(Line::new("minimum memory, booted from boot.json", memory));

@@ -31,7 +31,9 @@ pub(crate) fn compile(
     };
     let is_container = matches!(wanted.root.origin.get_ref(), Origin::Oci(_));
     let own = BTreeSet::from_iter(wanted.files.iter().map(|file| &file.origin));
-    let sources = built.tree.entries().filter(|(path, entry)| {
+    let targets =
+        built.tree.entries().filter_map(|(path, _)| Some((path, built.tree.find(path)?.1)));
+    let sources = targets.filter(|(path, entry)| {
         let is_source = path
             .rsplit_once('.')
             .is_some_and(|(name, ending)| ending == "py" && !name.contains(char::is_control));

@@ -139,8 +139,8 @@ fn start(args: &Args, tools: &Tools, home: &Path, log: &Path) -> Result<Lab> {
             (built.boot, Some(cluster), built.memory)
         }
     };
-    // A third more, for the services and for the unpacked form in which the lab boots the image.
-    let enough = u32::try_from((least + least / 3) >> 20)?.max(Options::default().memory_mb);
+    // Half as much again, for the services and for the unpacked form in which the lab boots the image.
+    let enough = u32::try_from((least + least / 2) >> 20)?.max(Options::default().memory_mb);
     let mut options = Options {
         dir: Some(log.to_owned()),
         port: args.port,

@@ -52,10 +52,6 @@ pub(super) fn read(
     let user = run.user.unwrap_or_default();
     start.identity = identity::of_image(&tree, &user)
         .map_err(|why| refuse(&why).next("name another `user` in the cluster file"))?;
-    if start.identity.is_none() {
-        let why = "would run as root; it gets a user of its own instead";
-        progress.note(&format!("{shown} {why}"));
-    }
     let source = Source {
         name: image.name.unwrap_or_else(|| shown.to_owned()),
         sha256: image.digest.strip_prefix("sha256:").map(str::to_owned),

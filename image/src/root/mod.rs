@@ -175,6 +175,10 @@ fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress
         }
         Origin::Oci(file) => {
             let (tree, known, source) = container::read(&wanted.base.join(file), file, progress)?;
+            if known.identity.is_none() && root.user.is_none() {
+                progress
+                    .note(&format!("{file} would run as root; it gets a user of its own instead"));
+            }
             start = known;
             (tree, vec![source])
         }

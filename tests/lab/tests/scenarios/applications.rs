@@ -1,6 +1,7 @@
 //! The examples `wordpress` and `django`, with curl as their client.
 
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use kodo_tests_lab::{Cluster, DJANGO, Story, WORDPRESS};
@@ -89,24 +90,32 @@ fn lost_in_power_cuts(cluster: Cluster, cuts: usize) -> Vec<String> {
     let mut acknowledged = Vec::new();
     for cut in 0..cuts {
         if cut > 0 {
-            story.power_back(&story.other(&story.serving(START)));
+            let dead = story.other(&story.serving(START));
+            story.simulate(&format!("--join {dead}"));
+            story.lab.power_on(&dead).expect("power");
+            // A large image and a resync take longer than the boot of other scenarios.
+            story.status(&dead, "a current replica", START, |status| {
+                (status["health"] == "healthy").then_some(())
+            });
             story.settled();
         }
         let (active, other) = story.roles(START);
         acknowledged.push(post(format!("before cut {cut}"), "240").expect("a post"));
-        let is_cut = std::sync::atomic::AtomicBool::new(false);
+        story.simulate(&format!("--fail {active}"));
+        let is_cut = AtomicBool::new(false);
         std::thread::scope(|scope| {
             let posts = scope.spawn(|| {
-                let numbers =
-                    (0..20).take_while(|_| !is_cut.load(std::sync::atomic::Ordering::Relaxed));
+                let numbers = (0..20).take_while(|_| !is_cut.load(Ordering::Relaxed));
                 Vec::from_iter(
                     numbers.filter_map(|number| post(format!("post {number} of cut {cut}"), "20")),
                 )
             });
             acknowledged
                 .extend((0..2).map(|number| upload(format!("upload {number} of cut {cut}"))));
-            is_cut.store(true, std::sync::atomic::Ordering::Relaxed);
-            println!("outage: {:?}", story.power_loss(&active, &other, START));
+            is_cut.store(true, Ordering::Relaxed);
+            story.lab.power_off(&active).expect("power");
+            story.served_by(&other, START);
+            println!("cut {cut}: {other} serves");
             acknowledged.extend(posts.join().expect("the posts"));
         });
     }

@@ -125,12 +125,14 @@ fn durable_writes_survive(story: &Story) {
     }
     story.settled();
     let (active, other) = story.roles(SLOW);
+    story.simulate(&format!("--fail {active}"));
     shell(
         story,
         "echo unsynced > /data/plain; sleep 8; cd /srv/uploads/old; echo more >> appended; \
         echo moved > /data/moved; mv /data/moved .; echo renamed > temporary; mv temporary renamed",
     );
-    story.power_loss(&active, &other, SLOW);
+    story.lab.power_off(&active).expect("power");
+    story.served_by(&other, SLOW);
     assert_eq!(
         shell(story, "cd /srv/uploads/old; cat /data/plain appended moved renamed"),
         "unsynced\nimported\nmore\nmoved\nrenamed\n"
