@@ -44,6 +44,11 @@ fn mistakes_are_refused() {
         ("probe =", "kind = \"worker\"\nprobe =", "no port to check"),
         ("probe =", &JOB.replace("@daily", "daily"), "not a valid schedule"),
         ("probe =", &JOB.replace("php", "php cron.php"), "not a valid command"),
+        (
+            "probe =",
+            &format!("arguments = [\"{}\"]\nprobe =", "x".repeat(32_000)),
+            "the limit is 32000",
+        ),
     ] {
         let errors = parse(old, new).unwrap_err();
         assert!(errors.contains(message), "{new}: {errors}");

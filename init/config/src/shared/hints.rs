@@ -63,6 +63,14 @@ const OF_MOUNTS: [(&[&str], &str); 6] = [
     (&["size"], "a volume is as large as the smaller of its partitions: remove this line"),
 ];
 
+/// Settings of container tools and web servers, and what to do instead.
+const OF_SERVICES: [(&[&str], &str); 4] = [
+    (&["env_file"], "write `environment_file`"),
+    (&["packages"], "write `whole_packages`, a list of Debian packages"),
+    (&["docroot"], "write `document_root`"),
+    (&["volumes"], "write `persistent` for data, and `files` for your own files"),
+];
+
 /// Settings of other programs' fencing devices, and what to do instead.
 const OF_CONTROLLERS: [(&[&str], &str); 5] = [
     (&["ip", "ipaddr", "host", "hostname"], "write `address`, the BMC's IP address"),
@@ -94,6 +102,7 @@ pub(crate) fn unknown_key(
     let others: &[(&[&str], &str)] = match header {
         "[[node.nic]]" => &OF_PORTS,
         "[[volume]]" => &OF_MOUNTS,
+        "[[service]]" => &OF_SERVICES,
         "[[node.fence]]" => &OF_CONTROLLERS,
         _ => &[],
     };

@@ -174,11 +174,14 @@ fn command_repairs_a_service_that_cannot_start() {
         story.kodo(&["run", "--cluster", &file.path().to_string_lossy(), "shop", "--", "cat"]);
     assert!(keyless.code == 125 && keyless.text.contains("not sealed with this cluster's key"));
 
-    let mut interrupted = started(&story, "trap '' TERM; echo; cat; echo > /data/whole");
+    let mut interrupted = started(
+        &story,
+        "trap 'echo bye; echo > /data/tidied' TERM; echo; read line; cat; echo > /data/whole",
+    );
     let _input = interrupted.stdin.take();
     interrupted.kill().and_then(|()| interrupted.wait()).expect("its end");
     story.says(&active, "`kodo run` has disconnected", before, SLOW);
-    shell(&story, "[ ! -e /data/whole ]");
+    shell(&story, "[ -e /data/tidied ] && [ ! -e /data/whole ]");
 
     let left = started(&story, "cd /data; echo; sleep 999");
     story.moves("database", &active, &other, SLOW);

@@ -24,7 +24,7 @@ pub(super) fn read(
     let (why, help) = match load(Secret::Sealed, path.get_ref()).map(|text| parse(&text)) {
         Ok(Ok(variables)) => return Some(variables),
         Err(why) if why == LEFT_OUT => return None,
-        Err(why) => (why, "correct the path; it is relative to the cluster file"),
+        Err(why) => (why, "name a UTF-8 text file, relative to the cluster file"),
         Ok(Err(why)) => {
             (why, "write one NAME=value in each line; a value in single quotes is taken literally")
         }

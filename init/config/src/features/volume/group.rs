@@ -114,7 +114,7 @@ fn check_persistent(sink: &mut Sink<'_>, members: &[Spanned<Member>], resources:
                     "write the service's own directory, and then a directory below {mount}: {{ \"/var/lib/app\" = \"{mount}/app\" }}"
                 ),
             };
-            sink.error(title, format!("`persistent` cannot keep {from} in {to}")).help(help);
+            sink.error(title, format!("`persistent` cannot keep {from} in {to}")).because("it links a directory outside the volume to one inside, and the volume itself needs no link").help(help);
         }
     }
 }

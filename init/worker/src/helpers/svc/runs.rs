@@ -37,8 +37,8 @@ struct Run {
     command: Vec<String>,
     /// `None` until the operator has sent the command.
     child: Option<Child>,
-    /// Kept open, so that the command does not take a lost connection for the end of its input.
-    input: Option<OwnedFd>,
+    /// Kept open, so that a lost connection is neither the end of the command's input nor a SIGPIPE.
+    pipes: [Option<OwnedFd>; 3],
     /// When it gets the next signal.
     deadline: Duration,
     /// Why the node has stopped it.
@@ -67,7 +67,7 @@ impl Runs {
             owner,
             command: Vec::new(),
             child: None,
-            input: None,
+            pipes: Default::default(),
             deadline: Duration::MAX,
             stopped: None,
         };
@@ -187,7 +187,7 @@ impl Helper {
             (Ok(Some(RunOrder::Start { operator, words })), None) => (operator, words),
             (_, None) => return self.end_run(number, Err("was not received".into())),
             (Ok(Some(RunOrder::EndInput)), Some(_)) => {
-                run.input = None;
+                run.pipes[0] = None;
                 return Ok(());
             }
             (_, Some(_)) => {
@@ -202,13 +202,13 @@ impl Helper {
         match (self.start_command(id, &words), self.runs.all.get_mut(&number)) {
             (
                 Ok((started, pipes)),
-                Some(Run { owner: Owner::Operator(link), child, command, input, .. }),
+                Some(Run { owner: Owner::Operator(link), child, command, pipes: kept, .. }),
             ) => {
                 (*child, *command) = (Some(started), words);
                 for (descriptor, pipe) in (0..).zip(&pipes) {
                     link.offer(&RunEvent::Pipe(descriptor), Some(pipe.as_fd()));
                 }
-                *input = pipes.into_iter().next();
+                *kept = pipes.map(Some);
                 Ok(())
             }
             (Ok(_), _) => Ok(()),
