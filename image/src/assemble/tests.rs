@@ -151,7 +151,10 @@ fn a_build_is_complete_repeatable_and_keeps_its_secrets() {
     assert_eq!(find("/srv/web/bin")["link"], "usr/bin");
     assert_eq!(find("/etc/kodo/start/web")["mode"], "0600");
     assert_eq!(manifest["services"][0]["command"][0], "/usr/bin/run");
-    assert_eq!(manifest["services"][0]["environment"][0], "PASSWORD");
+    assert_eq!(
+        manifest["services"][0]["environment"],
+        serde_json::json!(["HOME", "PASSWORD", "PATH"])
+    );
     assert!(!manifest.to_string().contains("hidden"), "values stay out");
     assert!(one.report.iter().any(|line| line.what == "service web, packed"));
     let module = find("/lib/modules/6.12.1/kernel/virtio_net.ko");
