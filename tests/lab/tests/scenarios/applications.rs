@@ -75,9 +75,8 @@ fn lost_in_power_cuts(cluster: Cluster, cuts: usize) -> Vec<String> {
         )?;
         serde_json::from_str::<Value>(&answer).ok()
     };
-    let post = |text: String, seconds: &str| {
-        let created =
-            create("posts", &["-m", seconds, "-d", &format!("status=publish&content={text}")])?;
+    let post = |text: String| {
+        let created = create("posts", &["-d", &format!("status=publish&content={text}")])?;
         Some((format!("/?rest_route=/wp/v2/posts/{}", created["id"]), text))
     };
     let upload = |text: String| {
@@ -100,14 +99,14 @@ fn lost_in_power_cuts(cluster: Cluster, cuts: usize) -> Vec<String> {
             story.settled();
         }
         let (active, other) = story.roles(START);
-        acknowledged.push(post(format!("before cut {cut}"), "240").expect("a post"));
+        acknowledged.push(post(format!("before cut {cut}")).expect("a post"));
         story.simulate(&format!("--fail {active}"));
         let is_cut = AtomicBool::new(false);
         std::thread::scope(|scope| {
             let posts = scope.spawn(|| {
                 let numbers = (0..20).take_while(|_| !is_cut.load(Ordering::Relaxed));
                 Vec::from_iter(
-                    numbers.filter_map(|number| post(format!("post {number} of cut {cut}"), "20")),
+                    numbers.filter_map(|number| post(format!("post {number} of cut {cut}"))),
                 )
             });
             acknowledged
