@@ -147,7 +147,7 @@ fn django_migrates_dumps_and_runs_no_minute_twice() {
     let story = boot(DJANGO.with(&[
         ("30 2 * * *", "* * * * *"),
         (r#"["django-admin", "clearsessions"]"#, JOB),
-        ("files = \"app\"", "files = \"app\"\nenvironment = { ALLOWED_HOSTS = \"site.test,127.0.0.1\" }\nprobe.host = \"site.test\""),
+        ("files = \"app\"", "files = \"app\"\nenvironment = { ALLOWED_HOSTS = \"site.test,127.0.0.1\" }\nprobe = { path = \"/\", host = \"site.test\" }"),
     ]));
     let python = command(&story, "django", &["python", "-vc", ORDINARY]).output().expect("kodo");
     let imports = String::from_utf8_lossy(&python.stderr);

@@ -164,7 +164,7 @@ fn kind(
     let [named, advice] = kinds.map(|kind| value(sink, kind));
     let implied = written.first().map(|(word, _)| match *word {
         "command" => ProbeWord::Exec,
-        "host" if !matches!(advice, Some(ProbeWord::Http | ProbeWord::Https)) => ProbeWord::Dns,
+        "host" => ProbeWord::Dns,
         _ if advice == Some(ProbeWord::Https) => ProbeWord::Https,
         _ => ProbeWord::Http,
     });
