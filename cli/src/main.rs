@@ -2,8 +2,8 @@
 //!
 //! Owns the command line, the requests to a node's admin API, and the text that people read.
 //! [`offline`] and [`simulate`] need no node, and [`witness`] is a service of its own. The command
-//! decides nothing: when a node refuses, it prints the node's reason. It needs no privileges and no
-//! cluster key, only an operator's token.
+//! decides nothing: when a node refuses, it prints the node's reason. It needs no privileges. Most
+//! commands need only an operator's token; those that send files or run programs also need the cluster key.
 
 mod access;
 mod apply;
