@@ -36,6 +36,7 @@ mod wiring;
 
 pub use admin::Admin;
 pub use boot::{Boot, NicRole, SerialRole};
+pub use command::help::text as help;
 pub use command::script::Script;
 pub use console::{Level, log_line};
 pub use error::{Error, Result};

@@ -92,6 +92,10 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
             Ok(front::run_script(lab, &script, &home)?)
         }
         [verb, ..] if verb == "run" => Err("`run` needs one script: see qemu/scripts".into()),
+        [verb, about @ ..] if verb == "help" => {
+            print!("{}", kodo_qemu::help(about.first().map(String::as_str)));
+            Ok(())
+        }
         words => {
             let line = match words {
                 // The whole command is one quoted argument: `lab "wait outage <= 3s"`.

@@ -16,7 +16,7 @@ use crate::cache::read;
 use crate::deb;
 use crate::error::{Error, Result};
 use crate::hex::hex;
-use crate::progress::{Progress, Total};
+use crate::progress::{Progress, Silent, Total};
 use crate::source::Source;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
@@ -131,6 +131,7 @@ impl Pool<'_> {
         repository: &Repository,
         progress: &mut dyn Progress,
     ) -> Result<()> {
+        let mut debs = Vec::new();
         for name in names {
             self.have.insert(name.clone());
             let Some(package) = self.offers.get(name) else {
@@ -138,18 +139,28 @@ impl Pool<'_> {
                     .because("it is virtual: others provide it")
                     .next("name the real package in `debian`"));
             };
-            let deb = fetched(package, repository, progress)?;
-            let (origin, step) = (package.origin(), format!("unpack {}", package.name));
+            debs.push((package, fetched(package, repository, progress)?));
+        }
+        let step = match &debs[..] {
+            [] => return Ok(()),
+            [(package, _)] => format!("unpack {}", package.name),
+            all => format!("unpack {} packages", all.len()),
+        };
+        let (total, mut done) = (debs.iter().map(|(package, _)| package.size).sum(), 0);
+        progress.begin(&step, Some(Total::Bytes(total)));
+        for (package, deb) in debs {
+            let origin = package.origin();
             let (tree, room) = (&mut self.tree, &mut self.room);
             let mut unpacker = Unpacker::new(tree, room, Rules::Package, &origin);
-            progress.begin(&step, Some(Total::Bytes(package.size)));
             let refuse = |why: super::unpack::Refused| {
                 Error::file("unpack", &deb, &why).next("report it: Debian ships no such package")
             };
-            deb::for_each_entry(&deb, progress, |entry| unpacker.entry(entry).map_err(refuse))?;
+            deb::for_each_entry(&deb, &mut Silent, |entry| unpacker.entry(entry).map_err(refuse))?;
             configure::package(&mut self.tree, package)?;
-            progress.end(&crate::report::size(package.size));
+            done += package.size;
+            progress.advance(done);
         }
+        progress.end(&crate::report::size(total));
         Ok(())
     }
 

@@ -42,6 +42,7 @@ fn mistakes_are_refused() {
         ("\"/etc/wordpress/", "\"etc/", "is not a path in the service's root"),
         ("probe =", "files_at = \"/a\"\nprobe =", "already names its places"),
         ("probe =", "kind = \"worker\"\nprobe =", "no port to check"),
+        ("probe =", &JOB.replace(r#"["php"]"#, r#""php a.php""#), r#"["php", "a.php"]"#),
         ("probe =", &JOB.replace("@daily", "daily"), "not a valid schedule"),
         ("probe =", &JOB.replace("php", "php cron.php"), "not a valid command"),
         (
@@ -53,4 +54,27 @@ fn mistakes_are_refused() {
         let errors = parse(old, new).unwrap_err();
         assert!(errors.contains(message), "{new}: {errors}");
     }
+}
+
+#[test]
+fn probable_mistakes_get_a_warning() {
+    for (old, new, message) in [
+        ("[\"/data/wp-content\"]", "[\"/data/wp-contnet\"]", "is not durable"),
+        ("persistent = {", "persistent = { \"/a\" = \"/data/wp-content\",", "keeps both"),
+    ] {
+        let warns = |text: &str| {
+            let cluster = Cluster::parse("a.toml", text, &|_, _| Ok(String::new())).unwrap();
+            cluster.notes.iter().any(|note| note.to_string().contains(message))
+        };
+        assert!(warns(&EXAMPLE.replace(old, new)) && !warns(EXAMPLE), "{new}");
+    }
+}
+
+#[test]
+fn service_may_have_32_jobs() {
+    let with = |count| {
+        let job = |n| format!("{{ name = 'j{n}', schedule = '@daily', command = ['php'] }},");
+        parse("probe =", &format!("job = [{}]\nprobe =", String::from_iter((0..count).map(job))))
+    };
+    assert!(with(32).is_ok() && with(33).is_err());
 }

@@ -80,7 +80,7 @@ impl fmt::Display for ActError {
         match self {
             ActError::Errno(errno) => write!(f, "the kernel refused with errno {errno}"),
             ActError::Ended(exit) => write!(f, "it {exit}"),
-            ActError::Overdue => f.write_str("the helper did not answer in time"),
+            ActError::Overdue => f.write_str("it did not end in time"),
             ActError::Absent => f.write_str("it is not on this machine"),
         }
     }

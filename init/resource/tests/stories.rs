@@ -630,3 +630,15 @@ fn held_service_stays_down_through_a_stop_and_a_start() {
     story.supervisor.release(ms(60), WEB);
     assert_eq!(story.drain(), seen(&[Spawn(WEB, Cause::Commanded(FAILOVER))], &[]));
 }
+
+#[test]
+fn failure_during_a_command_counts_only_once_the_service_has_run() {
+    let parked = Event::Parked { service: WEB, why: FailedWhy::Exited, was_starting: false };
+    for (exit_at, event) in [(1_000, parked), (11_000, Failed(WEB, FailedWhy::Exited))] {
+        let mut story = Story::new(web(None));
+        story.start(0);
+        story.supervisor.attend(ms(0), WEB, true);
+        story.did(0, Did::Spawn, Ok(()));
+        assert_eq!(story.exit(exit_at), seen(&[Kill(WEB)], &[event]));
+    }
+}

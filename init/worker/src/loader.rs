@@ -18,6 +18,7 @@ use kodo_processes::admin::Active;
 use kodo_processes::loader::{Boot, FromLoader};
 use kodo_processes::spawn;
 use kodo_settings::image::{ENROLLED, PARAMETER};
+use kodo_sys::beneath::Beneath;
 use kodo_sys::cmdline;
 use kodo_sys::confine::Access;
 use kodo_sys::filter::DHCP_CLIENT;
@@ -45,6 +46,12 @@ struct Machine {
 }
 
 pub(crate) fn run(mut pid1: Link) -> Outcome {
+    // The kernel goes on after `Initramfs unpacking failed`, with files missing.
+    if Beneath::open(Path::new("/"))?.free()? == Some(0) {
+        let why =
+            "the image does not fit into this machine's memory: `kodo image` prints the minimum";
+        return Ok(pid1.send(&FromLoader::Failed(why.into()))?);
+    }
     let read = |secret, name| match read_text(&format!("{DIRECTORY}/{name}")) {
         Err(_) if Path::new(ENROLLED).exists() => enrolled::read(secret),
         read => read,

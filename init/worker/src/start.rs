@@ -53,10 +53,13 @@ pub(crate) fn run(arguments: &[String]) -> Result<Infallible, (u8, String)> {
         command.env_remove(ready::VARIABLE);
     }
     let error = command.args(rest).exec();
-    Err((
-        if error.kind() == ErrorKind::NotFound { 127 } else { 126 },
-        format!("{program} cannot be run: {error}"),
-    ))
+    Err(match error.kind() {
+        ErrorKind::NotFound if program.contains('/') && Path::new(program).exists() => {
+            (127, format!("{program} cannot be run: its interpreter is missing; see its `#!` line"))
+        }
+        ErrorKind::NotFound => (127, format!("{program} cannot be run: {error}")),
+        _ => (126, format!("{program} cannot be run: {error}")),
+    })
 }
 
 fn run_hook(hook: &[String]) -> Result<(), String> {

@@ -111,7 +111,8 @@ An EXPR is one or several comparisons joined by `and`; = != < <= > >= compare.
 ";
 
 /// The list of commands, or the details of one.
-pub(crate) fn text(about: Option<&str>) -> String {
+#[must_use]
+pub fn text(about: Option<&str>) -> String {
     let row = |(form, what): &(&str, &str)| format!("  {form:<44} {what}\n");
     let Some(verb) = about else {
         return COMMANDS.iter().map(row).collect();

@@ -184,6 +184,12 @@ pub(crate) fn wrong_type(
         false => format!("this is {found}"),
     });
     match (found, wanted) {
+        ("a string", "a list in square brackets")
+            if what == "`command`" && unquoted.contains(' ') =>
+        {
+            let words = Vec::from_iter(unquoted.split_whitespace());
+            item.help("list the program and each argument").fix(format!("{words:?}"))
+        }
         ("a string", "a list in square brackets") => {
             item.help("write square brackets around it").fix(format!("[{text}]"))
         }

@@ -228,7 +228,7 @@ fn without_origin(
 ) -> bool {
     if let Some(recipe) = recipe {
         sink.error(recipe, "neither the recipe nor the service has an origin")
-            .help("add one of `program`, `debian` and `oci`");
+            .help("add one of `program`, `debian`, `whole_packages` and `oci`");
         return false;
     }
     for (word, place) in words {

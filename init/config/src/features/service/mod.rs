@@ -212,14 +212,7 @@ fn service(
         .flatten()
         .map(|number| port(sink, Some(number), 443, "remove it"))
         .collect();
-    let allowed = 64..=bounds::OPEN_FILES;
-    if let Some(count) = raw.open_files.as_ref().filter(|file| !allowed.contains(file.get_ref())) {
-        sink.error(count, format!("`open_files` cannot be {}", count.get_ref())).help(format!(
-            "write {} to {}",
-            allowed.start(),
-            allowed.end()
-        ));
-    }
+    let open_files = raw.open_files.map(|count| open_files(sink, &count));
     let agent = words.agent().cloned();
     if let Some((worker, port)) = worker.as_ref().zip(raw.port.as_ref()) {
         sink.error(port, "a worker has no port")
@@ -238,32 +231,11 @@ fn service(
             _ => {}
         }
     }
-    let (start, stop) = match agent {
-        Some(_) => AGENT_ACTIONS,
-        None if edition == Edition::Current
-            && database::is(recipe.as_ref().map(Spanned::get_ref)) =>
-        {
-            database::ACTIONS
-        }
-        None if !words.layout.whole_packages.is_empty() || !words.layout.persistent.is_empty() => {
-            APPLICATION_ACTIONS
-        }
-        None => (10_000, 2_000),
-    };
+    let (start, stop) = default_timeouts(&words, recipe.as_ref().map(Spanned::get_ref), edition);
     let start_timeout = at_least(sink, raw.start_timeout, "start_timeout", start, 100);
     let stop_timeout = at_least(sink, raw.stop_timeout, "stop_timeout", stop, 10);
-    let backoff_min = at_least(sink, raw.backoff_min, "backoff_min", 200, 10);
-    let longest = 30_000.max(backoff_min.map_or(0, millis));
-    let backoff_max = at_least(sink, raw.backoff_max, "backoff_max", longest, 10);
-    if let (Some(min), Some(max)) = (backoff_min, backoff_max)
-        && min > max
-    {
-        let [min, max] = [min, max].map(Show);
-        let wrong = format!("`backoff_min` {min} is longer than `backoff_max` {max}");
-        sink.error(backoff.unwrap_or(span.clone()), wrong)
-            .because("the restart delay starts at `backoff_min` and grows to `backoff_max`")
-            .help("swap the two values, or omit one");
-    }
+    let delays =
+        restart_delays(sink, backoff.unwrap_or(span.clone()), raw.backoff_min, raw.backoff_max);
     let asks = probe.as_ref().and_then(|probe| probe.place("kind"));
     let probe = match worker {
         Some(_) if agent.is_none() => probe::of_worker(sink, probe),
@@ -294,7 +266,7 @@ fn service(
         kind: kind?,
         port,
         other_ports,
-        open_files: raw.open_files.map(Spanned::into_inner),
+        open_files,
         files,
         promotable: promotable.is_some(),
         everywhere: everywhere.is_some(),
@@ -304,13 +276,54 @@ fn service(
         probe: probe?,
         start_timeout: start_timeout?,
         stop_timeout: stop_timeout?,
-        backoff_min: backoff_min?,
-        backoff_max: backoff_max?,
+        backoff_min: delays?.0,
+        backoff_max: delays?.1,
         jobs,
         hashed: None,
         proxies_of: None,
     };
     Some((service, name))
+}
+
+fn open_files(sink: &mut Sink<'_>, count: &Spanned<u64>) -> u64 {
+    let allowed = 64..=bounds::OPEN_FILES;
+    if !allowed.contains(count.get_ref()) {
+        let help = format!("write {} to {}", allowed.start(), allowed.end());
+        sink.error(count, format!("`open_files` cannot be {}", count.get_ref())).help(help);
+    }
+    *count.get_ref()
+}
+
+/// The defaults of `start_timeout` and `stop_timeout`, in milliseconds.
+fn default_timeouts(words: &Words, recipe: Option<&Recipe>, edition: Edition) -> (u64, u64) {
+    if words.agent().is_some() {
+        AGENT_ACTIONS
+    } else if edition == Edition::Current && database::is(recipe) {
+        database::ACTIONS
+    } else if !words.layout.whole_packages.is_empty() || !words.layout.persistent.is_empty() {
+        APPLICATION_ACTIONS
+    } else {
+        (10_000, 2_000)
+    }
+}
+
+/// Reads `backoff_min` and `backoff_max`.
+fn restart_delays(
+    sink: &mut Sink<'_>,
+    place: Range<usize>,
+    min: Option<Text<Duration>>,
+    max: Option<Text<Duration>>,
+) -> Option<(Duration, Duration)> {
+    let min = at_least(sink, min, "backoff_min", 200, 10);
+    let max = at_least(sink, max, "backoff_max", 30_000.max(min.map_or(0, millis)), 10);
+    let (min, max) = min.zip(max)?;
+    if min > max {
+        let [min, max] = [min, max].map(Show);
+        sink.error(place, format!("`backoff_min` {min} is longer than `backoff_max` {max}"))
+            .because("the restart delay starts at `backoff_min` and grows to `backoff_max`")
+            .help("swap the two values, or omit one");
+    }
+    Some((min, max))
 }
 
 /// Refuses `promotable` for a service that cannot have a role.

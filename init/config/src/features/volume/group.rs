@@ -8,6 +8,7 @@ use kodo_engine::timing::{right, surely_over, wait_bound};
 use kodo_settings::time::Show;
 use toml::Spanned;
 
+use super::persistent;
 use super::{PROGRAMS, database};
 use crate::cluster::timing::guard;
 use crate::cluster::{Link, Member, NicRole, Origin, Service, ServiceKind, SplitBrain};
@@ -35,7 +36,7 @@ pub(crate) fn in_group(
     resources: &Resources,
 ) {
     database::check(sink, members, resources);
-    check_persistent(sink, members, resources);
+    persistent::check(sink, members, resources);
     let found = members.iter().enumerate();
     let mut found = found.filter_map(|(at, member)| Some((at, member.get_ref().volume()?)));
     let Some((at, volume)) = found.next() else {
@@ -88,34 +89,6 @@ pub(crate) fn in_group(
                  built-in web server has none",
             )
             .help("add a service with an origin: `recipe`, `debian`, `program` or `oci`");
-    }
-}
-
-/// Refuses `persistent` directories that are not on the volume of their group.
-fn check_persistent(sink: &mut Sink<'_>, members: &[Spanned<Member>], resources: &Resources) {
-    let volume = members.iter().find_map(|member| member.get_ref().volume());
-    let mount = volume.map(|at| &resources.volumes[at].mount);
-    for service in members.iter().filter_map(|member| member.get_ref().service()) {
-        let title = resources.name(Member::Service(service));
-        for (from, to) in
-            resources.services[service].layout().iter().flat_map(|layout| &layout.persistent)
-        {
-            let help = match mount {
-                None => "give its group a `[[volume]]`".to_owned(),
-                Some(mount)
-                    if below(to, mount)
-                        && to != mount
-                        && !below(from, mount)
-                        && !below(mount, from) =>
-                {
-                    continue;
-                }
-                Some(mount) => format!(
-                    "write the service's own directory, and then a directory below {mount}: {{ \"/var/lib/app\" = \"{mount}/app\" }}"
-                ),
-            };
-            sink.error(title, format!("`persistent` cannot keep {from} in {to}")).because("it links a directory outside the volume to one inside, and the volume itself needs no link").help(help);
-        }
     }
 }
 

@@ -5,6 +5,7 @@
 
 pub(crate) mod database;
 pub(crate) mod group;
+mod persistent;
 mod replication;
 pub(crate) mod sync;
 
@@ -195,9 +196,12 @@ fn durable(
         DURABLE_MAX,
     );
     for place in places.iter().filter(|place| !below(&place.get_ref().0, top)) {
+        let help = format!(
+            "write a directory such as \"{top}/uploads\"; a service's `persistent` links other paths to it"
+        );
         sink.error(place, format!("{} is not on the volume", place.get_ref().0))
-.see(mount, "the volume is mounted here")
-.help(format!("write a directory such as \"{top}/uploads\"; a service's `persistent` links other paths to it"));
+            .see(mount, "the volume is mounted here")
+            .help(help);
     }
     let paths = BTreeSet::from_iter(places.into_iter().map(|place| place.into_inner().0));
     let is_outermost =

@@ -81,8 +81,7 @@ impl Output {
     }
 
     fn end_line(&mut self, now: Duration) -> Option<String> {
-        let text =
-            String::from_utf8_lossy(&self.line).replace(|c: char| c.is_control() && c != '\t', "");
+        let text = printable(&String::from_utf8_lossy(&self.line));
         self.line.clear();
         if text.is_empty() {
             return None;
@@ -124,6 +123,13 @@ impl Output {
     }
 }
 
+/// Removes control characters, and control sequences such as colours (ECMA-48, section 5.4).
+fn printable(line: &str) -> String {
+    let mut parts = line.split("\x1b[");
+    let mut text = parts.next().unwrap_or_default().to_owned();
+    text.extend(parts.filter_map(|part| Some(part.split_once(|c| matches!(c, '@'..='~'))?.1)));
+    text.replace(|c: char| c.is_control() && c != '\t', "")
+}
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -133,8 +139,8 @@ mod tests {
         let mut output = Output::default();
         assert!(output.take(Duration::ZERO, b"half").is_empty());
         assert_eq!(
-            output.take(Duration::ZERO, b" done\n\nred \x1b[31m\n"),
-            ["half done", "red [31m"]
+            output.take(Duration::ZERO, b" done\n\n\x1b[1;31mred\x1b[0m\r\n"),
+            ["half done", "red"]
         );
         let long = [vec![b'x'; 10_000], vec![b'\n']].concat();
         assert_eq!(output.take(Duration::ZERO, &long), ["x".repeat(1024) + " [cut]"]);

@@ -1,0 +1,52 @@
+//! Checks the `persistent` directories of a group's services against its volume.
+
+use std::collections::BTreeMap;
+
+use toml::Spanned;
+
+use crate::cluster::{Member, Volume};
+use crate::diagnostic::Sink;
+use crate::shared::place::below;
+use crate::shared::resources::Resources;
+
+pub(super) fn check(sink: &mut Sink<'_>, members: &[Spanned<Member>], resources: &Resources) {
+    let volume = members.iter().find_map(|member| member.get_ref().volume());
+    let volume = volume.map(|at| &resources.volumes[at]);
+    let mut sources = BTreeMap::new();
+    for service in members.iter().filter_map(|member| member.get_ref().service()) {
+        let title = resources.name(Member::Service(service));
+        let Some(layout) = resources.services[service].layout() else { continue };
+        for (from, to) in &layout.persistent {
+            if let Some(help) = remedy(volume, from, to) {
+                sink.error(title, format!("`persistent` cannot keep {from} in {to}"))
+                    .because("it links a directory outside the volume to one inside")
+                    .help(help);
+            }
+            if let Some(other) = sources.insert(to, from).filter(|other| *other != from) {
+                sink.warning(title, format!("`persistent` keeps both {other} and {from} in {to}"))
+                    .help("give each its own directory, unless they are to share their files");
+            }
+            if let Some(similar) = volume.and_then(|volume| misspelling(&volume.durable, to)) {
+                sink.warning(title, format!("{to} is not durable, but {similar} is"))
+                    .help("if that is a typo, correct the volume's `durable` or this `persistent`");
+            }
+        }
+    }
+}
+
+/// What to do instead, if a link cannot be made.
+fn remedy(volume: Option<&Volume>, from: &str, to: &str) -> Option<String> {
+    let Some(Volume { mount, .. }) = volume else {
+        return Some("give its group a `[[volume]]`".to_owned());
+    };
+    let is_valid = below(to, mount) && to != mount && !below(from, mount) && !below(mount, from);
+    let example = format!("{{ \"/var/lib/app\" = \"{mount}/app\" }}");
+    (!is_valid)
+        .then(|| format!("write the service's directory, and then one below {mount}: {example}"))
+}
+
+/// The durable directory that was probably meant to be `target`.
+fn misspelling<'a>(durable: &'a [String], target: &str) -> Option<&'a String> {
+    let is_covered = durable.iter().any(|path| below(target, path) || below(path, target));
+    durable.iter().find(|path| !is_covered && strsim::osa_distance(path, target) == 1)
+}
