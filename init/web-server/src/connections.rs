@@ -8,12 +8,14 @@ use std::convert::Infallible;
 use std::io;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr, SocketAddr};
 use std::pin::{Pin, pin};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
 use std::task::{Context, Poll};
 
 use http_body::{Body, Frame, SizeHint};
 use hyper::Request;
 use hyper::body::{Bytes, Incoming};
+use hyper::header::CONNECTION;
 use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -26,6 +28,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval, sleep, timeout};
 use super::files::Content;
 use super::limits;
 use super::serve::Site;
+use super::socket::Socket;
 
 /// Listens on every IPv4 and IPv6 address of the machine, or on IPv4 alone if the kernel has no
 /// IPv6.
@@ -48,6 +51,10 @@ pub(crate) async fn serve(
     site: Site,
     stop: impl Future<Output = ()>,
 ) {
+    let stall = u32::try_from(limits::WRITE_STALL.as_millis()).unwrap_or(u32::MAX);
+    // Connections inherit both. Best effort: without the first, a vanished client keeps its place for longer.
+    let _ = sockopt::set_tcp_user_timeout(&listener, stall);
+    let _ = sockopt::set_tcp_nodelay(&listener, true);
     let mut pool = Pool {
         site: Arc::new(site),
         tasks: JoinSet::new(),
@@ -59,6 +66,7 @@ pub(crate) async fn serve(
     retry.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
+            biased;
             () = &mut stop => break,
             Some(ended) = pool.tasks.join_next_with_id() => {
                 pool.ended(ended.map_or_else(|error| error.id(), |(id, ())| id));
@@ -182,13 +190,14 @@ async fn converse(
     idle: Idle,
     closed: oneshot::Receiver<Infallible>,
 ) {
-    let stall = u32::try_from(limits::WRITE_STALL.as_millis()).unwrap_or(u32::MAX);
-    // Best effort: without it, a vanished client keeps its place for longer.
-    let _ = sockopt::set_tcp_user_timeout(&stream, stall);
-    let _ = stream.set_nodelay(true);
+    let closes = &AtomicBool::new(false);
     let service = service_fn(move |request: Request<Incoming>| {
         let (site, idle) = (Arc::clone(&site), idle.clone());
         idle.set(None);
+        closes.store(
+            request.headers().get(CONNECTION).is_some_and(|value| value == "close"),
+            Ordering::Relaxed,
+        );
         async move {
             let response = site.answer(&request.into_parts().0).await;
             Ok::<_, Infallible>(response.map(|content| Tracked(content, idle)))
@@ -201,7 +210,7 @@ async fn converse(
         .max_headers(limits::HEADERS)
         // A client may shut down its side while the response waits for an entity tag.
         .half_close(true)
-        .serve_connection(TokioIo::new(stream), service);
+        .serve_connection(TokioIo::new(Socket { stream, closes }), service);
     let mut connection = pin!(connection);
     // No client is left to be told why the connection ended.
     tokio::select! {

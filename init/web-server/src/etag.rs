@@ -1,11 +1,11 @@
 //! Entity tags, which are hashes of the files' content.
 //!
 //! Size and time cannot serve: images are built with fixed times, so two versions of a file may
-//! agree in both. A hash is also the same on every node. Large files are hashed once, in steps
+//! agree in both. A hash is also the same on every node. Files are hashed once, large ones in steps
 //! between other requests.
 
 use std::collections::BTreeMap;
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::os::unix::fs::MetadataExt as _;
 use std::sync::{Mutex, PoisonError};
 
@@ -20,25 +20,40 @@ type Version = (u64, u64, u64, i64, i64);
 /// A tag that is being computed, or has been.
 type Pending = watch::Receiver<Option<String>>;
 
-/// The tags of large files.
+/// Small files are kept apart, so that they never displace a tag that took long.
 #[derive(Debug, Default)]
-pub(crate) struct Tags(Mutex<BTreeMap<Version, Pending>>);
+pub(crate) struct Tags {
+    small: Mutex<BTreeMap<Version, String>>,
+    large: Mutex<BTreeMap<Version, Pending>>,
+}
 
 impl Tags {
     /// A file's tag with its quotes. Returns `None` if it is not known in time.
-    pub(crate) async fn of(&self, file: &File) -> Option<String> {
-        let meta = file.metadata().ok()?;
-        if meta.len() <= limits::CHUNK as u64 {
-            return hash(file, meta.len()).await;
-        }
+    pub(crate) async fn of(&self, file: &File, meta: &Metadata) -> Option<String> {
         let version = (meta.dev(), meta.ino(), meta.len(), meta.ctime(), meta.ctime_nsec());
+        if meta.len() <= limits::CHUNK as u64 {
+            return self.of_small(file, meta.len(), version).await;
+        }
         let mut pending = self.pending(file, meta.len(), version)?;
         timeout(limits::TAG_WAIT, pending.wait_for(Option::is_some)).await.ok()?.ok()?.clone()
     }
 
+    async fn of_small(&self, file: &File, size: u64, version: Version) -> Option<String> {
+        let known = || self.small.lock().unwrap_or_else(PoisonError::into_inner);
+        if let Some(tag) = known().get(&version) {
+            return Some(tag.clone());
+        }
+        let tag = hash(file, size).await?;
+        let mut known = known();
+        if known.len() >= limits::TAGS {
+            known.clear();
+        }
+        Some(known.entry(version).or_insert(tag).clone())
+    }
+
     /// Finds the tag of a version, or starts to compute it.
     fn pending(&self, file: &File, size: u64, version: Version) -> Option<Pending> {
-        let mut tags = self.0.lock().unwrap_or_else(PoisonError::into_inner);
+        let mut tags = self.large.lock().unwrap_or_else(PoisonError::into_inner);
         if let Some(pending) = tags.get(&version) {
             return Some(pending.clone());
         }

@@ -3,7 +3,7 @@
 //! Owns the only way to open a file: relative to the directory's descriptor, and the kernel refuses
 //! paths that leave the directory. Reads are synchronous, because the files are in memory.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::io;
 use std::ops::Range;
 use std::os::fd::OwnedFd;
@@ -14,7 +14,7 @@ use std::task::{Context, Poll};
 
 use http_body::{Body, Frame, SizeHint};
 use hyper::body::Bytes;
-use rustix::fs::{FileType, Mode, OFlags, ResolveFlags};
+use rustix::fs::{Mode, OFlags, ResolveFlags};
 
 use super::limits;
 
@@ -25,8 +25,7 @@ pub(crate) struct Directory(OwnedFd);
 /// The result of a search for a name.
 #[derive(Debug)]
 pub(crate) enum Found {
-    /// A regular file and its size in bytes.
-    File(File, u64),
+    File(File, Metadata),
     Directory,
 }
 
@@ -38,18 +37,16 @@ impl Directory {
 
     /// Finds a name in the directory. `None`: there is nothing that may be served.
     pub(crate) fn find(&self, name: &str) -> Option<Found> {
-        let name = if name.is_empty() { "." } else { name };
         // NONBLOCK: opening a FIFO must not wait for its writer.
         let flags = OFlags::RDONLY | OFlags::CLOEXEC | OFlags::NOCTTY | OFlags::NONBLOCK;
         let resolve = ResolveFlags::BENEATH | ResolveFlags::NO_MAGICLINKS;
         let fd = rustix::fs::openat2(&self.0, name, flags, Mode::empty(), resolve).ok()?;
-        let stat = rustix::fs::fstat(&fd).ok()?;
-        match FileType::from_raw_mode(stat.st_mode) {
-            FileType::RegularFile => {
-                Some(Found::File(fd.into(), u64::try_from(stat.st_size).ok()?))
-            }
-            FileType::Directory => Some(Found::Directory),
-            _ => None,
+        let file = File::from(fd);
+        let metadata = file.metadata().ok()?;
+        if metadata.is_file() {
+            Some(Found::File(file, metadata))
+        } else {
+            metadata.is_dir().then_some(Found::Directory)
         }
     }
 }

@@ -25,6 +25,7 @@ mod page;
 mod path;
 pub mod role;
 mod serve;
+mod socket;
 
 pub use limits::CONNECTIONS;
 

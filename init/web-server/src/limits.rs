@@ -30,9 +30,9 @@ pub(crate) const ACCEPT_RETRY: Duration = Duration::from_millis(100);
 pub(crate) const CHUNK: usize = 64 * 1024;
 /// Bytes of a decoded path.
 pub(crate) const PATH: usize = 1024;
-/// Files larger than [`CHUNK`] whose entity tags are cached.
+/// Files larger than [`CHUNK`] whose entity tags are cached, and as many others.
 pub(crate) const TAGS: usize = 4096;
-/// Such files that are hashed at once.
+/// Large files that are hashed at once.
 pub(crate) const HASHING: usize = 8;
 /// Time that a request waits for a file's hash. After that it is answered without an entity tag.
 pub(crate) const TAG_WAIT: Duration = Duration::from_millis(250);

@@ -1,6 +1,6 @@
 //! Answers the requests of the web service.
 
-use std::fs::File;
+use std::fs::{File, Metadata};
 use std::path::PathBuf;
 use std::time::Instant;
 
@@ -24,6 +24,8 @@ const PROMOTION_HEADER: HeaderName = HeaderName::from_static("kodo-promotion");
 const PROMOTION: HeaderValue = HeaderValue::from_static("5");
 const NODE_PAGE: &str = "/kodo";
 const INDEX: &str = "index.html";
+/// The most headers of a response.
+const HEADERS: usize = 9;
 
 /// The content that is served.
 #[derive(Debug)]
@@ -88,13 +90,15 @@ impl Site {
         let Some(directory) = &self.directory else {
             return if wanted.name.is_empty() { self.node_page() } else { not_found() };
         };
-        match (directory.find(&wanted.name), wanted.directory) {
-            (Some(Found::File(file, size)), false) => {
-                self.send(request, file, size, &wanted.name).await
+        if wanted.directory || wanted.name.is_empty() {
+            return self.index(request, directory, &wanted).await;
+        }
+        match directory.find(&wanted.name) {
+            Some(Found::File(file, metadata)) => {
+                self.send(request, file, &metadata, &wanted.name).await
             }
-            (Some(Found::Directory), true) => self.index(request, directory, &wanted).await,
-            (Some(Found::Directory), false) => redirect(path, query),
-            (Some(Found::File(..)), true) | (None, _) => not_found(),
+            Some(Found::Directory) => redirect(path, query),
+            None => not_found(),
         }
     }
 
@@ -109,7 +113,7 @@ impl Site {
             name => format!("{name}/{INDEX}"),
         };
         match directory.find(&name) {
-            Some(Found::File(file, size)) => self.send(request, file, size, &name).await,
+            Some(Found::File(file, metadata)) => self.send(request, file, &metadata, &name).await,
             _ if wanted.name.is_empty() => self.node_page(),
             _ => not_found(),
         }
@@ -127,8 +131,14 @@ impl Site {
     }
 
     /// Sends a file, or the part of it that the request selects.
-    async fn send(&self, request: &Parts, file: File, size: u64, name: &str) -> Response<Content> {
-        let tag = self.tags.of(&file).await;
+    async fn send(
+        &self,
+        request: &Parts,
+        file: File,
+        metadata: &Metadata,
+        name: &str,
+    ) -> Response<Content> {
+        let (tag, size) = (self.tags.of(&file, metadata).await, metadata.len());
         let selection = select(request, tag.as_deref(), size);
         let content_range = match &selection {
             Selection::Part(part) => Some(format!("bytes {}-{}/{size}", part.start, part.end - 1)),
@@ -145,6 +155,7 @@ impl Site {
         let mut response = Response::new(Content::File(file, part));
         *response.status_mut() = status;
         let headers = response.headers_mut();
+        headers.reserve(HEADERS);
         if status.is_success() {
             headers.insert(header::CONTENT_TYPE, HeaderValue::from_static(content_type(name)));
         }
