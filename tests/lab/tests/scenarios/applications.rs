@@ -56,6 +56,11 @@ impl Browser {
     }
 }
 
+/// An emulated WordPress takes longer to answer than the kernel takes to write back. This script
+/// acknowledges an upload as quickly as WordPress does on a real processor.
+const QUICK_UPLOAD: &str = r#"file_put_contents('/data/wp-content/upload.php',
+    '<?php move_uploaded_file($_FILES["file"]["tmp_name"], $_GET["name"]) or http_response_code(500);');"#;
+
 /// Installs WordPress. Cuts the power right after an upload, while further posts are in flight. Returns
 /// the acknowledged posts and uploads that are not whole afterwards.
 fn lost_in_power_cuts(cluster: Cluster, cuts: usize) -> Vec<String> {
@@ -79,12 +84,22 @@ fn lost_in_power_cuts(cluster: Cluster, cuts: usize) -> Vec<String> {
         let created = create("posts", &["-d", &format!("status=publish&content={text}")])?;
         Some((format!("/?rest_route=/wp/v2/posts/{}", created["id"]), text))
     };
-    let upload = |text: String| {
+    let write_note = |text: &str| {
         let content = format!("{text}\n").repeat(10_000);
         std::fs::write(browser.home.path().join("note.txt"), &content).expect("a file");
+        content
+    };
+    let upload = |text: String| {
+        let content = write_note(&text);
         let created = create("media", &["-F", "file=@note.txt"]).expect("an upload");
         let url = created["source_url"].as_str().expect("its URL");
         (url[url.find("/wp-content").expect("its path")..].to_owned(), content)
+    };
+    succeeds(&story, "wordpress", &["php", "-r", QUICK_UPLOAD]);
+    let upload_quickly = |name: String| {
+        let content = write_note(&name);
+        browser.page(&format!("/wp-content/upload.php?name={name}"), &["-F", "file=@note.txt"]);
+        (format!("/wp-content/{name}"), content)
     };
     let mut acknowledged = Vec::new();
     for cut in 0..cuts {
@@ -109,8 +124,10 @@ fn lost_in_power_cuts(cluster: Cluster, cuts: usize) -> Vec<String> {
                     numbers.filter_map(|number| post(format!("post {number} of cut {cut}"))),
                 )
             });
-            acknowledged
-                .extend((0..2).map(|number| upload(format!("upload {number} of cut {cut}"))));
+            for number in 0..2 {
+                acknowledged.push(upload(format!("upload {number} of cut {cut}")));
+                acknowledged.push(upload_quickly(format!("{cut}-{number}.txt")));
+            }
             is_cut.store(true, Ordering::Relaxed);
             story.lab.power_off(&active).expect("power");
             story.served_by(&other, START);
