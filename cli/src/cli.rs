@@ -497,7 +497,7 @@ pub(crate) enum Alert {
 }
 
 /// Arguments of `kodo apply`.
-#[derive(Debug, Args)]
+#[derive(Debug, Default, Args)]
 pub(crate) struct Apply {
     /// The changed cluster file.
     pub(crate) file: PathBuf,
@@ -507,6 +507,15 @@ pub(crate) struct Apply {
     /// Continue without this node, which does not answer; may be given several times.
     #[arg(long, value_name = "NODE")]
     pub(crate) without: Vec<String>,
+    /// Deploy this service with Debian's current packages, although its settings are unchanged.
+    #[arg(long, value_name = "SERVICE")]
+    pub(crate) rebuild: Vec<String>,
+    /// Build new root file systems from exactly the packages of this kodo.lock.
+    #[arg(long, value_name = "FILE")]
+    pub(crate) lock: Option<PathBuf>,
+    /// The nodes are those of `kodo lab`: use its times, and no TLS.
+    #[arg(long)]
+    pub(crate) lab: bool,
 }
 
 /// Arguments of `kodo update`.

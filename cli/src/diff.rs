@@ -59,7 +59,7 @@ pub(crate) fn run(asked: &Diff, access: &Access) -> Result<u8, Error> {
     let differs = match &asked.new {
         Some(new) => of_files(&asked.file, new, asked)?,
         None => {
-            let look = Apply { file: asked.file.clone(), yes: false, without: Vec::new() };
+            let look = Apply { file: asked.file.clone(), ..Apply::default() };
             apply::run(&look, Mode::Look { json: asked.json }, access)?
         }
     };

@@ -16,6 +16,7 @@ use crate::apt::{Lock, Repository};
 use crate::archive::Tree;
 use crate::artefact::{self, Boot, BootForm, BootNode, name};
 use crate::cache::{Cache, make_directory, read, write};
+use crate::deploy::Deploy;
 use crate::disk::{self, Disk};
 use crate::error::{Error, Result};
 use crate::file::File;
@@ -163,7 +164,11 @@ fn assemble(
         program_sizes.push(Line::new(&format!("  of that, {path}"), bytes.len() as u64));
         node.file(path.trim_start_matches('/'), 0o755, bytes, program.file_name());
     }
-    let services: Vec<Tree> = roots.iter().map(service_tree).collect();
+    let services = roots
+        .iter()
+        .zip(&request.plan.roots)
+        .map(|(root, wanted)| service_tree(&request.plan, wanted, root));
+    let services = Vec::from_iter(services);
     let boot = match request.plan.starts_others {
         true => Some(boot_tree(&request.plan, &kernel, repository, progress)?),
         false => None,
@@ -385,9 +390,13 @@ fn keys_tree(plan: &Plan) -> Tree {
     tree
 }
 
-fn service_tree(root: &root::Built) -> Tree {
+fn service_tree(plan: &Plan, wanted: &root::Wanted, root: &root::Built) -> Tree {
     let mut tree = Tree::default();
     tree.graft(&format!("srv/{}", root.name), root.tree.clone());
+    let service = plan.source.services.iter().find(|service| service.name == root.name);
+    if let Some(service) = service.filter(|service| service.is_deployable()) {
+        Deploy::of(service, wanted, root).add_to(&mut tree, &root.name);
+    }
     tree
 }
 

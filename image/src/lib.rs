@@ -17,6 +17,7 @@ pub mod cache;
 pub mod certificates;
 mod check;
 mod deb;
+pub mod deploy;
 pub mod disk;
 mod error;
 mod file;

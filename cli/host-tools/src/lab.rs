@@ -18,6 +18,8 @@ const EXAMPLE_TOKEN: &str = "kodo-example-token";
 /// How long a new witness grants nothing. The nodes start together with their witness, so the
 /// grants that it forgot are never older than the lab's W.
 const WITNESS_HOLD_OFF: &str = "10s";
+/// The size of a state partition, as in a `kodo.img`.
+const STATE_MB: u64 = 640;
 /// The environment variable with an operator's token.
 const TOKEN_VARIABLE: &str = "KODO_TOKEN";
 /// The file in which `kodo init` stores the operator's token, beside the cluster file.
@@ -150,6 +152,7 @@ fn start(args: &Args, tools: &Tools, home: &Path, log: &Path) -> Result<Lab> {
         port: args.port,
         seed: args.seed,
         memory_mb: args.memory.unwrap_or(enough),
+        state_mb: STATE_MB,
         machine: args.machine.clone(),
         accel: args.accel,
         nic_model: args.nic,
@@ -209,6 +212,12 @@ fn cluster(args: &Args, home: &Path) -> Result<PathBuf> {
     std::fs::create_dir_all(directory)?;
     std::fs::write(&example, EXAMPLE)?;
     Ok(example)
+}
+
+/// The text of a cluster file as the lab's nodes run it, without `--real-times`.
+#[must_use]
+pub fn adapted(path: &Path, text: &str) -> String {
+    kodo_config::lab::plain(slowed(path).as_deref().unwrap_or(text))
 }
 
 /// The cluster file with the lab's times, if they are more patient than its own. With `prompt`,

@@ -275,6 +275,11 @@ impl Draft {
         self.say(crate::reasons::weight(why), place, what, why);
     }
 
+    /// Reports what a request log still needs.
+    pub(crate) fn request_log(&mut self, place: &Place) {
+        self.dropped(place, "the file with the log of requests", "a node has no log files, so `request_log` sends the lines to syslog servers: add a `[[syslog]]`");
+    }
+
     pub(crate) fn say(&mut self, weight: Weight, place: &Place, what: &str, why: &str) {
         let clean = |text: &str| -> String {
             let text = text.split_whitespace().collect::<Vec<_>>().join(" ");

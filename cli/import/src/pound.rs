@@ -99,7 +99,7 @@ fn configuration(draft: &mut Draft, top: &[Directive]) {
             ("client", Some(time)) => defaults.client = Some(time),
             ("ignorecase", _) => defaults.ignore_case = line.is_on(),
             // Read where it is used.
-            ("backend", _) => {}
+            ("backend" | "loglevel", _) => {}
             _ => unused(draft, line),
         }
     }
@@ -167,12 +167,18 @@ fn listener(
             }
             "rewritelocation" if value == "2" || line.is_on() => {}
             "rewritelocation" => set(keys, "rewrite_location", "false"),
+            "loglevel" => {}
             "clientcert" if value.starts_with('0') => {}
             "clientcert" => return refuse(line, "client certificates are not supported"),
             "service" => section.inner.extend(route::read(draft, line, defaults)),
             _ if headers.read(draft, line) => {}
             _ => unused(draft, line),
         }
+    }
+    let log_level = block.inner.iter().chain(defaults.top).find(|line| line.name == "loglevel");
+    if let Some(line) = log_level.filter(|line| !["0", "null"].contains(&line.value())) {
+        set(&mut section.keys, "request_log", "true");
+        draft.request_log(&line.place);
     }
     section.inner.extend_from_slice(shared);
     let mut first = vec![("port", number.to_string())];

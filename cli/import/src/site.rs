@@ -87,6 +87,7 @@ struct Site<'a> {
     resolves: Option<Place>,
     /// Whether it refers to a file that was not found.
     is_incomplete: bool,
+    logs_requests: bool,
 }
 
 /// The ports of the listeners that are added for health checks begin here.
@@ -209,9 +210,11 @@ impl Site<'_> {
         }
     }
 
-    /// Reports that requests are no longer logged.
-    fn lose_log(&mut self, place: &Place) {
-        self.draft.lost(place, "the log of requests", "a node has no log files and no /dev/log: send it to a syslog server. Errors are in `kodo log`");
+    /// Has the program's standard output sent to the syslog servers.
+    fn keep_log(&mut self, place: &Place) {
+        if !std::mem::replace(&mut self.logs_requests, true) {
+            self.draft.request_log(place);
+        }
     }
 }
 
@@ -253,6 +256,7 @@ pub(crate) fn read<'a>(
             writable,
             resolves: None,
             is_incomplete: false,
+            logs_requests: false,
         };
         if wholes().next().is_none() {
             nginx::add_sites(&mut site, &files);

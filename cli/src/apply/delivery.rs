@@ -1,12 +1,13 @@
-//! Sends nodes the content that they lack, and has one node try each service's new files, before
+//! Sends nodes the content that they lack, and has them try each service's new files or version, before
 //! anything becomes active.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Sender};
 use std::thread::{self, sleep};
 use std::time::{Duration, Instant};
 
-use kodo_api::{self as api, FileRead, GroupState};
+use kodo_api::{self as api, FileRead, Status};
 use kodo_config::Cluster;
 use kodo_config::cluster::{Group, Member, Service};
 use kodo_config::files::Id;
@@ -14,15 +15,20 @@ use kodo_engine::Key;
 use kodo_sealed::transfer::{Extent, Message, Range, Trial};
 
 use super::nodes::Node;
+use super::roots::Deploys;
 use super::served::Served;
-use super::{LOOK, patiently};
+use super::started::{self, runs};
+use super::{LOOK, changes, patiently};
 use crate::client::Failure;
 use crate::exit::Error;
 use crate::offline::random;
-use crate::terminal::{Progress, say};
+use crate::restart::group_of;
+use crate::terminal::{Progress, catch_interrupt, say};
 
-/// Time for a node's check command, with room to spare.
-const CHECK: Duration = Duration::from_secs(60);
+/// Interval of requests to all nodes, which undo their trials after a minute without one.
+const REMINDER: Duration = Duration::from_secs(10);
+/// Time for a node to create a large root, during which it answers no request about files.
+const CREATION: Duration = Duration::from_secs(120);
 /// The most results of a health check that a trial needs.
 const PROBES: u32 = 6;
 /// Megabytes between two reports of an upload's progress.
@@ -33,32 +39,41 @@ pub(super) struct Delivery<'a> {
     pub(super) nodes: &'a [Node],
     /// The key of its manifest.
     pub(super) key: &'a Key,
+    pub(super) cluster: &'a Cluster,
+    pub(super) served: &'a Served,
+    pub(super) deploys: &'a Deploys,
+    /// The nodes' differences.
+    pub(super) read: &'a [FileRead],
+    /// The services that are started or checked in another way.
+    pub(super) restarted: &'a [&'a Service],
 }
 
 impl Delivery<'_> {
-    /// Brings the content to all nodes and runs the trials. `read` are the nodes' differences.
+    /// Brings the content to all nodes and runs the trials.
     ///
     /// # Errors
     /// When a node refuses the files, or a trial fails. Call [`Delivery::cancel`] then.
-    pub(super) fn prepare(
-        &self,
-        sealed: &[u8],
-        cluster: &Cluster,
-        served: &Served,
-        read: &[FileRead],
-    ) -> Result<(), Error> {
+    pub(super) fn prepare(&self, sealed: &[u8]) -> Result<(), Error> {
         let is_affected = |service: &&Service| {
-            let is_its = |change: &kodo_api::Change| {
-                change.table == "service" && change.name == service.name
-            };
-            self.nodes.iter().any(|node| served.differ_on(&service.name, &node.status))
-                || (service.has_check() && read.iter().any(|verdict| verdict.has_change(is_its)))
+            let name = &service.name;
+            self.nodes.iter().any(|node| self.served.differ_on(name, &node.status))
+                || (self.is_restarted(name)
+                    && (service.is_deployable()
+                        || changes(self.read, name, |change| change.key == "probe")))
+                || (service.has_check() && changes(self.read, name, |_| true))
         };
-        let affected: Vec<&Service> = cluster.services.iter().filter(is_affected).collect();
-        if affected.is_empty() {
+        let affected: Vec<&Service> = self.cluster.services.iter().filter(is_affected).collect();
+        if affected.is_empty() && self.deploys.is_empty() {
             return Ok(());
         }
-        let contents = &served.contents();
+        let mut contents = self.served.contents();
+        contents.extend(
+            self.deploys
+                .values()
+                .flat_map(|deploy| &deploy.contents)
+                .map(|(id, bytes)| (*id, &bytes[..])),
+        );
+        let contents = &contents;
         let sent = thread::scope(|scope| {
             let (report, reports) = mpsc::channel();
             let upload = move |node| {
@@ -75,14 +90,24 @@ impl Delivery<'_> {
         for (node, bytes) in self.nodes.iter().zip(sent).filter(|(_, bytes)| *bytes > 0) {
             say(&format!("{}: sent {} kB of files\n", node.name, bytes.div_ceil(1024)));
         }
-        affected.into_iter().try_for_each(|service| self.try_service(cluster, service, served))
+        let interrupted = catch_interrupt();
+        let tried =
+            affected.into_iter().try_for_each(|service| self.try_service(service, &interrupted));
+        // From now on, the first signal ends the command.
+        interrupted.store(true, Ordering::Relaxed);
+        tried
     }
 
-    /// Has the nodes drop the content and restore files that are on trial. A node that misses this
-    /// does both by itself after a while.
+    /// Has the nodes drop the content and undo their trials. A node that misses this does both by itself
+    /// after a while.
     pub(super) fn cancel(&self) {
         for node in self.nodes {
             let _ = self.exchange(node, &Message::Cancel);
+        }
+        if let Err(Error::Refused(why) | Error::Unknown(why)) =
+            started::wait(self.nodes, self.cluster, self.restarted)
+        {
+            eprintln!("kodo: warning: after the rollback: {why}");
         }
     }
 
@@ -117,30 +142,89 @@ impl Delivery<'_> {
         }
     }
 
-    /// Has one node try the files: if possible one that runs the service, and has none of its clients.
-    fn try_service(
-        &self,
-        cluster: &Cluster,
-        service: &Service,
-        served: &Served,
-    ) -> Result<(), Error> {
+    /// Has one node try the files: if possible one that runs the service, and has none of its clients. A
+    /// restart then follows on the other nodes that run it, one at a time.
+    fn try_service(&self, service: &Service, interrupted: &AtomicBool) -> Result<(), Error> {
         let name = &service.name;
-        let users = groups_that_use(cluster, name);
-        let rank = |node: &&Node| {
-            let groups = &node.status.groups;
-            let mut members = groups.iter().flat_map(|group| &group.members);
-            let runs =
-                members.any(|member| member.name == *name && member.state == GroupState::Started);
-            let held = groups.iter().filter(|group| group.holder.as_ref() == Some(&node.name));
+        let users = groups_that_use(self.cluster, name);
+        let restarts = changes(self.read, name, |change| change.cost == api::Cost::Restart);
+        let rank = |status: &&Status| {
+            let held =
+                status.groups.iter().filter(|group| group.holder.as_ref() == Some(&status.node));
             let has_clients = held.clone().any(|group| users.contains(&group.name.as_str()));
-            (!served.differ_on(name, &node.status), !runs, has_clients, held.count() > 0)
+            (
+                !self.served.differ_on(name, status),
+                !runs(status, name),
+                has_clients,
+                held.count() > 0,
+            )
         };
-        let Some(node) = self.nodes.iter().min_by_key(rank) else { return Ok(()) };
-        let deadline =
-            Instant::now() + CHECK + (service.probe.interval + service.probe.timeout) * PROBES;
+        let failures = |status: &Status| group_of(status, name).map(|group| group.failures);
+        let mut tried = BTreeMap::new();
+        loop {
+            // The group may have moved, and an instance that has passed without clients may fail with them.
+            let statuses = self.nodes.iter().map(|node| {
+                patiently(|| node.client.status()).map_err(|error| failed(node, error))
+            });
+            let statuses = statuses.collect::<Result<Vec<Status>, Error>>()?;
+            let has_failed = |status: &&Status| matches!(tried.get(&status.node), Some((true, before)) if failures(status) > *before);
+            if let Some(Status { node, .. }) = statuses.iter().find(has_failed) {
+                return Err(Error::Refused(format!(
+                    "{node}: {name} has failed after its trial: see `kodo log --service {name}`"
+                )));
+            }
+            let is_due = |(_, status): &(&Node, &Status)| {
+                tried.is_empty()
+                    || (restarts && runs(status, name) && !tried.contains_key(&status.node))
+            };
+            let Some((node, status)) = self
+                .nodes
+                .iter()
+                .zip(&statuses)
+                .filter(is_due)
+                .min_by_key(|(_, status)| rank(status))
+            else {
+                return Ok(());
+            };
+            tried.insert(
+                status.node.clone(),
+                (self.try_on(node, service, interrupted)?, failures(status)),
+            );
+        }
+    }
+
+    /// Returns whether the running service has tried it.
+    fn try_on(
+        &self,
+        node: &Node,
+        service: &Service,
+        interrupted: &AtomicBool,
+    ) -> Result<bool, Error> {
+        let name = &service.name;
+        let is_version = self.is_restarted(name);
+        let periods = self
+            .cluster
+            .services
+            .iter()
+            .map(|service| service.probe.interval + service.probe.timeout);
+        let patience =
+            started::restart_time(self.cluster) + periods.max().unwrap_or_default() * PROBES;
+        let (begun, mut progress, mut reminded_at) = (Instant::now(), Progress::new(), None);
         let (checked, probed) = loop {
+            if interrupted.load(Ordering::Relaxed) {
+                return Err(Error::Refused("interrupted".into()));
+            }
+            if reminded_at.is_none_or(|at: Instant| at.elapsed() >= REMINDER) {
+                self.nodes
+                    .iter()
+                    .try_for_each(|node| self.exchange(node, &Message::Ask).map(drop))?;
+                reminded_at = Some(Instant::now());
+            }
             match self.exchange(node, &Message::Try(name.clone()))? {
-                Message::Trial(Trial::Running) if Instant::now() < deadline => sleep(LOOK),
+                Message::Trial(Trial::Running) if begun.elapsed() < patience => {
+                    progress.say(&format!("{}: trying {name}", node.name), begun.elapsed());
+                    sleep(LOOK);
+                }
                 Message::Trial(Trial::Running) => {
                     return Err(Error::Unknown(format!(
                         "{}: the trial of {name} did not end",
@@ -154,7 +238,9 @@ impl Delivery<'_> {
                 _ => return Err(unexpected(node)),
             }
         };
+        drop(progress);
         let result = match (checked, probed) {
+            (_, true) if is_version => "is healthy with the new version",
             (true, true) => "passed its check command, and is healthy with the new files",
             (false, true) => "is healthy with the new files",
             (true, false) => "passed its check command; it was not tried while running",
@@ -163,18 +249,30 @@ impl Delivery<'_> {
             }
         };
         say(&format!("{}: {name} {result}\n", node.name));
-        if service.reload_signal.is_none() && service.kind.root().is_some() && probed {
+        if service.reload_signal.is_none() && service.kind.root().is_some() && probed && !is_version
+        {
             say(&format!(
-                "{name} has no `reload_signal`: files that it reads only at its start take effect, untried, at the next one\n"
+                "{name} has no `reload_signal`: files that it reads only at its start take effect, untried, at the next one; see `restart_for_files`\n"
             ));
         }
-        Ok(())
+        Ok(probed)
+    }
+
+    fn is_restarted(&self, name: &str) -> bool {
+        self.restarted.iter().any(|service| service.name == name)
     }
 
     fn exchange(&self, node: &Node, message: &Message) -> Result<Message, Error> {
         let nonce = random().map_err(|error| Error::Refused(error.to_string()))?;
         let sealed = message.seal(self.key, nonce).map_err(|_| unexpected(node))?;
-        let answer = patiently(|| node.client.bytes("POST", api::FILES, &sealed));
+        let begun = Instant::now();
+        let answer = loop {
+            match patiently(|| node.client.bytes("POST", api::FILES, &sealed)) {
+                Err(Failure::Uncertain(..))
+                    if begun.elapsed() < CREATION && node.client.status().is_ok() => {}
+                answer => break answer,
+            }
+        };
         Message::open(answer.map_err(|error| failed(node, error))?, self.key)
             .ok_or_else(|| unexpected(node))
     }

@@ -5,7 +5,7 @@
 //! - check the file here and find every node
 //! - let each node compare the file with the one that it runs
 //! - show the differences and the resulting moves, and ask
-//! - send every node the services' files that it lacks, and have one node try them
+//! - send every node the services' roots and files that it lacks, and have them tried
 //! - stage the cluster file on every node, and see that its routers accept it and its packet filter admits this host
 //! - have all nodes switch together, and wait until they have, and have stored it
 //!
@@ -16,7 +16,9 @@ mod delivery;
 mod lockout;
 pub(crate) mod nodes;
 mod peers;
+mod roots;
 mod served;
+mod started;
 mod storage;
 
 pub(crate) use served::{Served, check_published, differences as file_differences};
@@ -38,6 +40,7 @@ use kodo_simulation::{self as simulation, Future, action};
 
 use self::delivery::Delivery;
 use self::nodes::{Node, Nodes};
+use self::roots::Deploys;
 use self::storage::{Stored, applied};
 use crate::access::Access;
 use crate::certificates::Certificates;
@@ -62,7 +65,7 @@ const TRIES: usize = 5;
 /// When this host or a node refuses the file, or no node could answer.
 pub(crate) fn run(asked: &Apply, mode: Mode, access: &Access) -> Result<bool, Error> {
     let look_only = matches!(mode, Mode::Look { .. });
-    let (cluster, bundle) = read(&asked.file, !look_only).map_err(Error::Refused)?;
+    let (cluster, bundle) = read(&asked.file, !look_only, asked.lab).map_err(Error::Refused)?;
     eprint!("{}", warnings(&asked.file, &cluster));
     let certificates = Certificates::of(&cluster, &asked.file);
     let required =
@@ -91,9 +94,9 @@ pub(crate) fn run(asked: &Apply, mode: Mode, access: &Access) -> Result<bool, Er
 /// # Errors
 /// As [`run`], and unless every node has stored it.
 pub(crate) fn store(file: &Path, yes: bool, nodes: &Nodes, login: &Login) -> Result<(), Error> {
-    let (cluster, bundle) = read(file, false).map_err(Error::Refused)?;
+    let (cluster, bundle) = read(file, false, false).map_err(Error::Refused)?;
     let served = Served::read(file, &cluster).map_err(Error::Refused)?;
-    let asked = Apply { file: file.to_owned(), yes, without: Vec::new() };
+    let asked = Apply { file: file.to_owned(), yes, ..Apply::default() };
     change(&asked, Mode::Step, (&cluster, bundle, &served), nodes, login)?;
     let stored = Stored::awaited(&nodes.found);
     stored.is_everywhere().then_some(()).ok_or_else(|| Error::Refused(stored.describe()))
@@ -120,7 +123,11 @@ fn change(
     let statuses: Vec<_> = nodes.found.iter().map(|node| &node.status).collect();
     crate::many_groups::allow(cluster.groups.len(), &statuses, true).map_err(Error::Refused)?;
     let key = Key(random().map_err(|error| Error::Refused(error.to_string()))?);
-    let sealed = seal(bundle, served, cluster, nodes, &key).map_err(Error::Refused)?;
+    let deploys = match mode {
+        Mode::Step => Deploys::new(),
+        _ => roots::build(asked, cluster, &nodes.found)?,
+    };
+    let sealed = seal(bundle, served, &deploys, cluster, nodes, &key).map_err(Error::Refused)?;
     let read = verdicts(&nodes.found, &sealed, Step::Compare);
     if json && let Err(Error::Refused(why)) = &read {
         Report { differs: true, refusal: Some(why.clone()), changes: Vec::new() }.print();
@@ -138,8 +145,9 @@ fn change(
             && install(status) == Install::Done
             && served.is_loaded_on(status)
     };
+    let has_new_roots = deploys.keys().any(|name| changes(&read, name, |_| true));
+    let differs = has_new_roots || !nodes.found.iter().all(|node| is_done(&node.status));
     if json {
-        let differs = !nodes.found.iter().all(|node| is_done(&node.status));
         let changes = nodes.found.iter().zip(read).flat_map(|(node, verdict)| {
             verdict
                 .changes
@@ -153,9 +161,18 @@ fn change(
     let before = Stored::before(&nodes.found);
     let retries_write =
         !look_only && (before.has_failed() || (mode == Mode::Step && !before.is_everywhere()));
-    if nodes.found.iter().all(|node| is_done(&node.status)) && !retries_write {
+    if !differs && !retries_write {
         say("Every node runs this file already: nothing to do.\n");
         say(&served.not_compared(nodes));
+        let statuses = Vec::from_iter(statuses.into_iter().cloned());
+        if mode == Mode::Apply
+            && let Some(why) = cluster
+                .services
+                .iter()
+                .find_map(|service| started::failure(&statuses, &service.name))
+        {
+            return Err(why);
+        }
         if look_only || !before.is_unknown() {
             return Ok(false);
         }
@@ -180,9 +197,20 @@ fn change(
         true => Step::Serve,
         false => Step::Stage,
     };
-    let delivery = Delivery { nodes: &nodes.found, key: &key };
+    let restarted = Vec::from_iter(cluster.services.iter().filter(|service| {
+        roots::all_deploy(&nodes.found) && changes(&read, &service.name, is_new_version)
+    }));
+    let delivery = Delivery {
+        nodes: &nodes.found,
+        key: &key,
+        cluster,
+        served,
+        deploys: &deploys,
+        read: &read,
+        restarted: &restarted,
+    };
     let prepared = match nodes.take_manifests() {
-        true => delivery.prepare(&sealed, cluster, served, &read).map_err(unchanged),
+        true => delivery.prepare(&sealed).map_err(unchanged),
         false => Ok(()),
     };
     let mut filtering =
@@ -219,11 +247,18 @@ fn change(
             Err(failure) => return Err(failure.into()),
         }
     }
-    wait(&nodes.found, &is_done, known, patience(cluster))?;
+    let number = |status: &Status| status.active.as_ref().map(|active| active.number);
+    let previous = nodes.found.iter().filter_map(|node| number(&node.status)).max();
+    let has_switched =
+        |status: &Status| is_done(status) && (!has_new_roots || number(status) > previous);
+    wait(&nodes.found, &has_switched, known, patience(cluster))?;
     if mode == Mode::Step {
         return Ok(true);
     }
     let stored = Stored::awaited(&nodes.found);
+    if known {
+        started::wait(&nodes.found, cluster, &restarted).map_err(|error| with_remark(error, "The update is active, because it could not be tried first. Correct the file, or apply the previous one."))?;
+    }
     say(&after(&asked.file, &stored, key_step(cluster, &read), nodes));
     say(&served.not_compared(nodes));
     if !known {
@@ -237,25 +272,41 @@ fn install(status: &Status) -> Install {
     applied(status).map_or(Install::Done, |applied| applied.install)
 }
 
+/// Whether a node reports such a change of a service.
+fn changes(read: &[FileRead], service: &str, is_such: fn(&api::Change) -> bool) -> bool {
+    read.iter().any(|verdict| {
+        verdict.has_change(|change| {
+            change.table == "service" && change.name == service && is_such(change)
+        })
+    })
+}
+
+fn is_new_version(change: &api::Change) -> bool {
+    change.cost == api::Cost::Restart || change.key == "probe"
+}
+
 /// Adds to an error before the switch that the cluster is as it was.
 fn unchanged(error: Error) -> Error {
-    let unchanged =
-        |text: String| text + "\nThe update was not applied: all nodes keep their previous files.";
+    with_remark(error, "The update was not applied: all nodes keep their previous files.")
+}
+
+fn with_remark(error: Error, remark: &str) -> Error {
     match error {
-        Error::Refused(text) => Error::Refused(unchanged(text)),
-        Error::Unknown(text) => Error::Unknown(unchanged(text)),
+        Error::Refused(text) => Error::Refused(format!("{text}\n{remark}")),
+        Error::Unknown(text) => Error::Unknown(format!("{text}\n{remark}")),
         other => other,
     }
 }
 
-fn read(path: &Path, renew: bool) -> Result<(Cluster, Bundle), String> {
+fn read(path: &Path, renew: bool, is_lab: bool) -> Result<(Cluster, Bundle), String> {
     // Prints errors with their lines, and makes the checks that only this host can make.
     let cluster = loaded(path)?;
-    if let Some(certificates) = Certificates::of(&cluster, path).filter(|_| renew) {
+    if let Some(certificates) = Certificates::of(&cluster, path).filter(|_| renew && !is_lab) {
         say(&certificates.renew()?);
     }
     let name = path.display().to_string();
     let text = kodo_config::text::read(path).map_err(|error| format!("{name}: {error}"))?;
+    let text = if is_lab { kodo_host_tools::lab::adapted(path, &text) } else { text };
     let read = Cluster::gather(&name, &text, &secrets::beside(path));
     let (bundle, cluster) = read.map_err(|items| items.iter().join("\n"))?;
     Ok((cluster, bundle))
@@ -298,6 +349,7 @@ fn check_missing(asked: &Apply, look_only: bool, nodes: &Nodes) -> Result<(), Er
 fn seal(
     bundle: Bundle,
     served: &Served,
+    deploys: &Deploys,
     cluster: &Cluster,
     nodes: &Nodes,
     content_key: &Key,
@@ -315,7 +367,9 @@ fn seal(
     };
     let update = if listed {
         let (key, listings) = (content_key.clone(), served.listings()?);
-        AnyUpdate::Listed(Manifest { number, bundle, key, listings })
+        let roots =
+            deploys.iter().map(|(name, deploy)| (name.clone(), deploy.root.clone())).collect();
+        AnyUpdate::Listed(Manifest { number, bundle, key, listings, roots })
     } else {
         AnyUpdate::Inline(Update { number: Some(number), bundle, files: served.inline(nodes)? })
     };

@@ -5,12 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use kodo_api::{self as api, Active, FileRead, Status};
+use kodo_api::{self as api, Active, FileRead, ServiceRoot, Status};
 use kodo_config::files::{self, Listing, is_certificate};
 use kodo_config::words::and;
 use kodo_config::{Bundle, Cluster};
 use kodo_engine::Key;
+use kodo_sealed::bundle::whole;
 use kodo_sealed::manifest::{AnyUpdate, Manifest};
+use kodo_sealed::root::{self, Roots};
 use kodo_tls::Validity;
 
 use super::image::{CLUSTER_FILE, Files, carried};
@@ -21,6 +23,7 @@ use crate::offline::random;
 pub(super) struct Configuration {
     bundle: Bundle,
     listings: BTreeMap<String, Listing>,
+    roots: Roots,
     /// What a node reports that runs it.
     active: Active,
 }
@@ -45,8 +48,13 @@ impl Configuration {
             number: 0,
             files: digests.into_iter().map(|(name, digest)| (name, api::hash(digest))).collect(),
             applied: None,
+            roots: None,
         };
-        Some(Configuration { bundle, listings, active })
+        let root = |name: &String| {
+            Some((name.clone(), whole(image.get(&format!("{}/{name}", &root::DIRECTORY[1..]))?)?))
+        };
+        let roots = cluster.services.iter().filter_map(|service| root(&service.name)).collect();
+        Some(Configuration { bundle, listings, roots, active })
     }
 
     /// A note that names the nodes on which an applied configuration overrides the image's. Empty
@@ -54,8 +62,11 @@ impl Configuration {
     pub(super) fn overridden(&self, statuses: &[&Status], is_installed: bool) -> String {
         let wins = |status: &&&Status| {
             applied(status).is_some_and(|active| {
-                active.image == self.active.image
-                    && (&active.file, &active.files) != (&self.active.file, &self.active.files)
+                // Only a node that runs the image knows whether a deployed root stays.
+                let is_deployed = is_installed && deployed(active).next().is_some();
+                self.keeps(active)
+                    && (is_deployed
+                        || (&active.file, &active.files) != (&self.active.file, &self.active.files))
             })
         };
         let nodes = Vec::from_iter(statuses.iter().filter(wins));
@@ -73,8 +84,10 @@ impl Configuration {
     /// A note that lists the settings from `kodo apply` that the image will replace on a node.
     /// `None` if nothing changes.
     pub(super) fn replaces(&self, client: &Client, status: &Status, key: &Key) -> Option<String> {
-        let active = applied(status).filter(|active| active.image != self.active.image)?;
-        let changes = match self.compare(client, active, key) {
+        let active = applied(status)?;
+        let compared =
+            if self.keeps(active) { Some(Vec::new()) } else { self.compare(client, active, key) };
+        let mut changes = match compared {
             Some(changes) => changes,
             // An older node cannot compare.
             None if active.file != self.active.file => vec![format!(
@@ -84,6 +97,12 @@ impl Configuration {
             None if active.files != self.active.files => vec!["the services' files".to_owned()],
             None => Vec::new(),
         };
+        let is_other = |(name, root): &(&String, &ServiceRoot)| {
+            self.roots.get(*name).is_none_or(|own| api::hash(own.source) != root.source)
+        };
+        changes.extend(deployed(active).filter(is_other).map(|(name, _)| {
+            format!("service {name}: the image has another version than was deployed")
+        }));
         let lines: String = changes.iter().map(|change| format!("  {change}\n")).collect();
         (!changes.is_empty()).then(|| {
             format!(
@@ -94,6 +113,13 @@ impl Configuration {
         })
     }
 
+    /// Whether a node with this image still runs an applied update. A release without deploys cannot read one
+    /// that has roots.
+    fn keeps(&self, active: &Active) -> bool {
+        active.image == self.active.image
+            && deployed(active).all(|(name, _)| self.roots.contains_key(name))
+    }
+
     /// Asks a node how this configuration differs from its `active` one. `None` if the request
     /// fails.
     fn compare(&self, client: &Client, active: &Active, key: &Key) -> Option<Vec<String>> {
@@ -102,11 +128,16 @@ impl Configuration {
             bundle: self.bundle.clone(),
             key: Key(random().ok()?),
             listings: self.listings.clone(),
+            roots: BTreeMap::new(),
         });
         let running = u64::from_str_radix(&active.file, 16).ok()?;
         let sealed = update.seal(key, &[running], random().ok()?).ok()?;
         client.post::<FileRead>(api::IMAGE_DIFF, &sealed).ok().map(|read| read.changes)
     }
+}
+
+fn deployed(active: &Active) -> impl Iterator<Item = (&String, &ServiceRoot)> {
+    active.roots.iter().flatten().filter(|(_, root)| root.deployed.is_some())
 }
 
 /// A node's configuration, if it comes from `kodo apply`.

@@ -47,6 +47,8 @@ pub struct Wanted {
     pub name: String,
     /// Its TCP port, which overlays refer to.
     pub port: u16,
+    /// Whether overlays turn their request log on.
+    pub(crate) request_log: bool,
     /// The root's description in the cluster file and its recipe.
     pub root: Root,
     /// Its health check.
@@ -80,6 +82,8 @@ pub struct Built {
     pub launch: Launch,
     /// The sources of its files, except the operator's own files.
     pub sources: Vec<Source>,
+    /// The result of [`crate::deploy::source`].
+    pub source: u64,
 }
 
 /// The services of a cluster that have a root. `base` is the cluster file's directory.
@@ -103,6 +107,7 @@ pub fn wanted(cluster: &Cluster, base: &Path) -> Result<Vec<Wanted>> {
             volume: volume(cluster, at).map(|volume| volume.mount.clone()),
             name: service.name.clone(),
             port: service.port,
+            request_log: service.request_log,
             root: (**root).clone(),
             probe: service.probe.kind.clone(),
             jobs: service.jobs.clone(),
@@ -139,6 +144,8 @@ pub fn build(
 /// Builds the root; errors do not name the service.
 fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress) -> Result<Built> {
     let root = &wanted.root;
+    // First, so that a file that is replaced during the build still counts as new. The build explains errors better.
+    let source = crate::deploy::source(root, &wanted.base);
     let over = overlay(wanted)?;
     let beside = beside(root, &wanted.probe);
     let mut keep = root.keep.clone();
@@ -234,7 +241,7 @@ fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress
     if matches!(root.origin.get_ref(), Origin::Debian(_)) {
         check_references(&tree, wanted, &hooks, progress)?;
     }
-    Ok(Built { name: wanted.name.clone(), tree, start, launch, sources })
+    Ok(Built { name: wanted.name.clone(), tree, start, launch, sources, source: source? })
 }
 
 impl Wanted {
@@ -302,7 +309,8 @@ fn overlay(wanted: &Wanted) -> Result<Tree> {
         link(&mut over, &root.layout.stored_at(from), to)?;
     }
     if let Some(recipe) = &root.recipe {
-        let files = recipes::overlay(recipe, &wanted.base, &wanted.name, wanted.port)?;
+        let files =
+            recipes::overlay(recipe, &wanted.base, &wanted.name, wanted.port, wanted.request_log)?;
         let mut stored = Tree::default();
         for (path, entry) in files.entries() {
             stored.insert(&root.layout.stored_at(&format!("/{path}"))[1..], entry.clone());

@@ -14,6 +14,8 @@ use crate::file::{File, add_directory};
 /// Placeholders in an overlay's text files: the service's port and name.
 const PORT: &str = "@PORT@";
 const NAME: &str = "@NAME@";
+/// Begins a comment that becomes a setting if the service logs its requests.
+const REQUEST_LOG: &str = "# request_log: ";
 
 macro_rules! overlay {
     ($($recipe:literal: $($path:literal),+;)+) => {
@@ -45,7 +47,13 @@ const READY: &[Overlay] = overlay! {
 };
 
 /// The overlay of a recipe for one service; `base` is the cluster file's directory.
-pub(crate) fn overlay(recipe: &Recipe, base: &Path, service: &str, port: u16) -> Result<Tree> {
+pub(crate) fn overlay(
+    recipe: &Recipe,
+    base: &Path,
+    service: &str,
+    port: u16,
+    logs: bool,
+) -> Result<Tree> {
     let files: Vec<File> = match recipe {
         Recipe::Ready(name) => {
             let known = READY.iter().find(|(known, _)| known == name);
@@ -71,7 +79,10 @@ pub(crate) fn overlay(recipe: &Recipe, base: &Path, service: &str, port: u16) ->
     let mut tree = Tree::default();
     for file in files {
         let content = match String::from_utf8(file.content) {
-            Ok(text) => text.replace(PORT, &port.to_string()).replace(NAME, service).into_bytes(),
+            Ok(text) => {
+                let text = if logs { text.replace(REQUEST_LOG, "") } else { text };
+                text.replace(PORT, &port.to_string()).replace(NAME, service).into_bytes()
+            }
             Err(binary) => binary.into_bytes(),
         };
         put(&mut tree, &file.path, file.mode, content, &file.origin)?;
@@ -112,9 +123,10 @@ mod tests {
     fn the_program_has_every_file_of_the_ready_recipes() {
         let recipes = Path::new(env!("CARGO_MANIFEST_DIR")).join("recipes");
         for (name, _) in kodo_config::recipe::READY {
-            let ready = overlay(&Recipe::Ready(name.into()), Path::new(""), "web", 81).expect(name);
+            let ready =
+                overlay(&Recipe::Ready(name.into()), Path::new(""), "web", 81, false).expect(name);
             let copied = Recipe::Directory(name.into());
-            let copied = overlay(&copied, &recipes, "web", 81).expect(name);
+            let copied = overlay(&copied, &recipes, "web", 81, false).expect(name);
             let paths = |tree: &Tree| tree.below("");
             assert_eq!(paths(&ready), paths(&copied), "{name}");
             let all: Vec<_> = paths(&ready)

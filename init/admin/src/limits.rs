@@ -103,6 +103,8 @@ pub const SYNCHRONIZED: Duration = Duration::from_secs(3600);
 pub const PROXY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time between two looks at the states of a proxy's servers, for the log.
 pub const PROXY_LOOK: Duration = Duration::from_secs(3);
+/// The same for the log lines that it has dropped.
+pub const PROXY_LOG_LOOK: Duration = Duration::from_secs(60);
 /// Time between two measurements of the limits that load can reach.
 pub const USAGE: Duration = Duration::from_secs(3);
 /// Time between two looks at the certificates' dates.

@@ -542,6 +542,7 @@ fn recording_pid1(
 #[test]
 fn an_update_that_a_node_missed_comes_from_another_one() {
     let active = |number, page| relay::Active {
+        roots: Default::default(),
         file: 1,
         image: 2,
         number,

@@ -45,9 +45,9 @@ pub mod ipvs {
 /// The generated files of proxies.
 pub mod haproxy {
     pub use crate::features::proxy::haproxy::{
-        CONFIGURATION, EXPIRES_FIRST, Failover, MASTER, MAX_CONNECTIONS, NODE_LIMIT, STATISTICS,
-        THREADS, authority, certificate, configuration, described, description, proxy_of_line,
-        server_name,
+        CONFIGURATION, EXPIRES_FIRST, Failover, MASTER, MAX_CONNECTIONS, NODE_LIMIT, REQUEST_LOG,
+        STATISTICS, THREADS, authority, certificate, configuration, described, description,
+        proxy_of_line, server_name,
     };
     pub use crate::features::service::bounds::OPEN_FILES;
 }

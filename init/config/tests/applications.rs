@@ -42,7 +42,11 @@ fn mistakes_are_refused() {
         ("\"/etc/wordpress/", "\"etc/", "is not a path in the service's root"),
         ("probe =", "files_at = \"/a\"\nprobe =", "already names its places"),
         ("probe =", "kind = \"worker\"\nprobe =", "no port to check"),
-        ("probe =", &JOB.replace(r#"["php"]"#, r#""php a.php""#), r#"["php", "a.php"]"#),
+        (
+            "probe =",
+            &JOB.replace(r#"["php"]"#, r#""php a.php""#),
+            "list the program and each argument",
+        ),
         ("probe =", &JOB.replace("@daily", "daily"), "not a valid schedule"),
         ("probe =", &JOB.replace("php", "php cron.php"), "not a valid command"),
         (

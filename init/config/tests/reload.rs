@@ -87,7 +87,7 @@ fn recipes_travel_with_the_file() {
 }
 
 #[test]
-fn a_root_is_what_its_image_made_of_it() {
+fn another_root_or_start_restarts_the_service() {
     let rooted = |words: &str| with("kind = \"builtin\"", words);
     let base = "recipe = \"./mine\"\nenvironment = { A = \"1\" }";
     let told = |words: &str| told(&rooted(base), &rooted(words));
@@ -96,15 +96,15 @@ fn a_root_is_what_its_image_made_of_it() {
             "recipe = \"./mine\"\ndebian = [\"b1\"]\nwritable = [\"/tmp\"]\nenvironment = { A = \"1\" }"
         ),
         [
-            "service web: origin: Debian's a1 -> Debian's a1, b1 (needs new images)",
-            "service web: writable: none -> /tmp (needs new images)",
+            "service web: origin: Debian's a1 -> Debian's a1, b1 (the service restarts)",
+            "service web: writable: none -> /tmp (the service restarts)",
         ]
     );
     assert_eq!(
         told("recipe = \"./mine\"\narguments = [\"-x\"]\nenvironment = { A = \"2\" }"),
         [
-            "service web: arguments: ./mine/recipe.toml -> -x (its group restarts)",
-            "service web: environment: A -> A with other values (its group restarts)",
+            "service web: arguments: ./mine/recipe.toml -> -x (the service restarts)",
+            "service web: environment: A -> A with other values (the service restarts)",
         ]
     );
     assert_eq!(
@@ -120,7 +120,7 @@ fn a_root_is_what_its_image_made_of_it() {
     // with it.
     assert_eq!(
         told(&format!("{base}\nseccomp = \"none\"")),
-        ["service web: seccomp: common -> none (its group restarts)"]
+        ["service web: seccomp: common -> none (the service restarts)"]
     );
     assert_eq!(
         told(&format!("{base}\nseccomp = \"a.json\"")),

@@ -1,88 +1,114 @@
-//! Holds down the services that use a volume, while an operator exports or replaces its files.
+//! Holds services down: while an operator exports or replaces their volume's files, and for a deploy.
 //!
 //! They stop in the reverse order of their group, and start in its order. The engine is not told: to
 //! it the group runs on, so it keeps its node and its VIPs, and a failover works as always.
 
 use heapless::Vec;
-use kodo_resource::service::{ServiceIndex, State};
+use kodo_engine::{GroupId, Now};
+use kodo_resource::service::{ServiceIndex, State, Supervisor};
 
 use crate::config::Target;
 use crate::io::VolumeId;
 use crate::limits;
 use crate::node::Node;
 
-/// The hold on the services of one volume.
+/// The hold on some services of one group.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Hold {
     /// The services, in the order of their group.
     services: Vec<ServiceIndex, { limits::SERVICES }>,
     /// So many of them are held, counted from the last one.
     held: usize,
-    wanted: bool,
+    pub(crate) wanted: bool,
 }
 
 impl Hold {
+    /// A hold that is not wanted yet.
+    pub(crate) fn of(services: impl Iterator<Item = ServiceIndex>) -> Hold {
+        Hold { services: services.collect(), ..Hold::default() }
+    }
+
+    pub(crate) fn services(&self) -> &[ServiceIndex] {
+        &self.services
+    }
+
     /// Whether it keeps a service down, or is about to.
     pub(crate) fn includes(&self, service: ServiceIndex) -> bool {
         self.wanted && self.services.contains(&service)
     }
-}
 
-impl Node {
-    /// Begins or ends a hold.
-    pub(crate) fn hold(&mut self, id: VolumeId, wanted: bool) {
-        let Some(resource) = self.resource_of(Target::Volume(id)) else { return };
-        let hold = &mut self.holds[usize::from(id.0)];
-        hold.wanted = wanted;
-        if !wanted {
-            return;
-        }
-        let groups = self.config.engine.groups.iter();
-        let groups = groups.filter(|group| group.members.contains(&resource));
-        let services = groups.flat_map(|group| &group.members).filter_map(|member| {
-            match self.config.resources[member.index()] {
-                Target::Service(service) => Some(ServiceIndex(service.0)),
-                _ => None,
-            }
-        });
-        // The last hold may not have ended yet, and the group may have other services by now.
-        for service in core::mem::replace(&mut hold.services, services.collect()) {
-            self.supervisor.release(self.now, service);
-        }
-        hold.held = 0;
+    pub(crate) fn is_over(&self) -> bool {
+        !self.wanted && self.held == 0
+    }
+
+    /// Whether none of its services has a process.
+    pub(crate) fn is_down(&self, supervisor: &Supervisor) -> bool {
+        self.wanted && self.services.iter().all(|service| supervisor.is_held_down(*service))
     }
 
     /// Holds or releases one service whose turn it is. False if there is none.
-    pub(crate) fn advance_holds(&mut self) -> bool {
-        for hold in &mut self.holds {
-            let (free, held) = hold.services.split_at(hold.services.len() - hold.held);
-            if hold.wanted {
-                if let Some(next) = free.last()
-                    && held.first().is_none_or(|resource| self.supervisor.is_held_down(*resource))
-                {
-                    self.supervisor.hold(self.now, *next);
-                    hold.held += 1;
-                    return true;
-                }
-            } else if let Some(next) = held.first()
-                && free
-                    .last()
-                    .is_none_or(|resource| self.supervisor.state(*resource) != State::Restarting)
+    pub(crate) fn advance(&mut self, now: Now, supervisor: &mut Supervisor) -> bool {
+        let (free, held) = self.services.split_at(self.services.len() - self.held);
+        let is_starting = |service: &ServiceIndex| {
+            matches!(supervisor.state(*service), State::Restarting | State::Recovering)
+        };
+        match (self.wanted, free.last(), held.first()) {
+            (true, Some(next), later)
+                if later.is_none_or(|service| supervisor.is_held_down(*service)) =>
             {
-                self.supervisor.release(self.now, *next);
-                hold.held -= 1;
-                return true;
+                supervisor.hold(now, *next);
+                self.held += 1;
             }
+            (false, earlier, Some(next)) if !earlier.is_some_and(is_starting) => {
+                supervisor.release(now, *next);
+                self.held -= 1;
+            }
+            _ => return false,
         }
-        false
+        true
+    }
+
+    /// Releases all its services at once.
+    pub(crate) fn abandon(self, now: Now, supervisor: &mut Supervisor) {
+        for service in &self.services[self.services.len() - self.held..] {
+            supervisor.release(now, *service);
+        }
+    }
+}
+
+impl Node {
+    /// Begins or ends the hold on the services of a volume.
+    pub(crate) fn hold(&mut self, id: VolumeId, wanted: bool) {
+        let Some(resource) = self.resource_of(Target::Volume(id)) else { return };
+        if wanted {
+            let hold = Hold::of(
+                self.group_of(resource).into_iter().flat_map(|group| self.services_of(group)),
+            );
+            hold.services.iter().for_each(|service| self.abandon_restart_of(*service));
+            // The last hold may not have ended yet, and the group may have other services by now.
+            core::mem::replace(&mut self.holds[usize::from(id.0)], hold)
+                .abandon(self.now, &mut self.supervisor);
+        }
+        self.holds[usize::from(id.0)].wanted = wanted;
+    }
+
+    /// The services of a group, in its order.
+    pub(crate) fn services_of(&self, group: GroupId) -> impl Iterator<Item = ServiceIndex> {
+        let members = self.config.engine.groups[group.index()].members.iter();
+        members.filter_map(|member| match self.target(*member) {
+            Target::Service(service) => Some(ServiceIndex(service.0)),
+            _ => None,
+        })
+    }
+
+    /// Takes one step of a volume's hold. False if there is none.
+    pub(crate) fn advance_holds(&mut self) -> bool {
+        self.holds.iter_mut().any(|hold| hold.advance(self.now, &mut self.supervisor))
     }
 
     /// Whether the services of a volume are held, and none of them has a process.
     #[must_use]
     pub fn is_held(&self, id: VolumeId) -> bool {
-        self.holds.get(usize::from(id.0)).is_some_and(|hold| {
-            hold.wanted
-                && hold.services.iter().all(|service| self.supervisor.is_held_down(*service))
-        })
+        self.holds.get(usize::from(id.0)).is_some_and(|hold| hold.is_down(&self.supervisor))
     }
 }

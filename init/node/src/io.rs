@@ -9,7 +9,7 @@ pub use kodo_engine::surface::{CopyState, CopyStatus, Unserved};
 use kodo_engine::table::Block;
 use kodo_engine::{GroupId, NodeId, NodeSet, Now};
 pub use kodo_netstack::{Line, Port, Selection, VipIndex};
-pub use kodo_resource::service::{Finding, Symptom};
+pub use kodo_resource::service::{Finding, ServiceConfig, Symptom};
 use serde::{Deserialize, Serialize};
 
 use crate::config::Config;

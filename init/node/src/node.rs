@@ -30,6 +30,7 @@ use crate::log::Log;
 use crate::operator::Answer;
 use crate::planned_move::{DelayedStop, Neighbours, VipGate};
 use crate::requests::Requests;
+use crate::restart::Restarts;
 use crate::routes::Routing;
 use crate::update::Unfit;
 use crate::{limits, status};
@@ -61,6 +62,7 @@ pub struct Node {
     /// The copies of the volumes here.
     pub(crate) copies: [(CopyStatus, VolumeFacts); limits::VOLUMES],
     pub(crate) holds: [Hold; limits::VOLUMES],
+    pub(crate) restarts: Restarts,
     /// The number of operators' commands for each service.
     pub(crate) runs: [u8; limits::SERVICES],
     pub(crate) attempts: [Attempts; limits::SERVICES],
@@ -71,7 +73,7 @@ pub struct Node {
     pub(crate) meter: Meter,
     /// The VIPs that were removed here, and may have left connections behind. One bit each.
     pub(crate) abandoned: u128,
-    /// The instances with a role that an operator is restarting. One bit each.
+    /// The instances with a role that are restarted on purpose. One bit each.
     pub(crate) restarting: u128,
     /// Token of the latest probe of each service, until it is answered.
     pub(crate) probes: [Option<Token>; limits::SERVICES],
@@ -108,6 +110,7 @@ impl Node {
             volumes: [Volume::default(); limits::VOLUMES],
             copies: Default::default(),
             holds: Default::default(),
+            restarts: Restarts::default(),
             runs: [0; limits::SERVICES],
             attempts: [Attempts::default(); limits::SERVICES],
             gates: [VipGate::default(); limits::VIPS],
@@ -246,7 +249,7 @@ impl Node {
                 if let Some(output) = self.perform(effect) {
                     return Some(output);
                 }
-            } else if !self.advance_holds() {
+            } else if !self.advance_holds() && !self.advance_restart() {
                 // One by one, because an output is large, and a chain of options would copy it at each link.
                 for poll in [
                     Node::poll_routing,

@@ -89,7 +89,9 @@ impl Node {
             Some(group) if !self.is_anycast(vip) => {
                 Some(Preference::Tenure(self.engine.claim(group).tenure))
             }
-            Some(group) if self.engine.leaves_clients_to_others(group) => None,
+            Some(group) if self.engine.leaves_clients_to_others(group) || self.drains(group) => {
+                None
+            }
             _ => Some(Preference::Tenure(0)),
         }
     }

@@ -15,7 +15,7 @@ use crate::node::Node;
 /// How far a service is on this node. Each value allows what the earlier ones do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Presence {
-    /// Nothing may run in its root: its group is elsewhere, or an import or export needs the volume.
+    /// Nothing may run in its root: its group is elsewhere, it gets another version, or an import or export needs the volume.
     #[default]
     Absent,
     /// Commands may run. Another node's instance has the jobs.
@@ -34,6 +34,7 @@ impl Node {
         let is_unpromoted = |role| self.engine.resource(role) != RunState::Started;
         match self.supervisor.state(index) {
             State::Stopped | State::Stopping | State::StopFailed => Presence::Absent,
+            _ if self.restarts.stops(index) => Presence::Absent,
             _ if self.holds.iter().any(|hold| hold.includes(index)) => Presence::Absent,
             _ if self.resource_of(Target::Role(service)).is_some_and(is_unpromoted) => {
                 Presence::Standby

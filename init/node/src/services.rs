@@ -12,8 +12,10 @@ use kodo_resource::service::{
 
 use crate::config::Target;
 use crate::fact::{Class, EventKind};
+use crate::failure::Failure;
 use crate::io::{Action, Exit, Finding, Output, ProbeError, ServiceId, Token};
 use crate::node::Node;
+use crate::restart::Tried;
 use crate::words::Found;
 
 /// All reasons, by their codes. The supervisor passes the code of a reason on unread.
@@ -104,6 +106,17 @@ impl Node {
             let text = format_args!("service {name}: health check failed: {error}");
             self.log.write(self.now, Class::WARN, text);
         }
+        let is_judged =
+            self.supervisor.state(index) == State::Running && self.restarts.is_on_trial(index);
+        match result {
+            Ok(_) => self.restarts.handle_healthy(self.now, index),
+            Err(error) if is_judged && probed == Probed::Bad => {
+                return self
+                    .restarts
+                    .roll_back(self.now, Tried::Unhealthy(ServiceId(index.0), error));
+            }
+            Err(_) => {}
+        }
         self.supervisor.handle_probed(self.now, index, probed);
         if let Ok(promotion) = result {
             let resource = self.service_resource(ServiceId(index.0));
@@ -148,6 +161,15 @@ impl Node {
         if let Event::Started(index) | Event::Recovered(index) = event {
             self.attempts[usize::from(index.0)].handle_ready();
         }
+        if let Event::Failed(index, why) | Event::Parked { service: index, why, .. } = event {
+            if self.restarts.is_on_trial(index) {
+                let failure = self.log_failure(index, "failed its trial", why);
+                return self
+                    .restarts
+                    .roll_back(self.now, Tried::Failed(ServiceId(index.0), failure));
+            }
+            self.abandon_restart_of(index);
+        }
         let (target, report) = match event {
             Event::Started(index) => (service(index), Report::Started),
             Event::Stopped(index) => (service(index), Report::Stopped),
@@ -186,6 +208,7 @@ impl Node {
     pub(crate) fn child_action(&mut self, action: Wanted) -> Option<Output> {
         if let Wanted::Spawn(index, _) = action {
             self.attempts[usize::from(index.0)].handle_spawn();
+            self.restarts.handle_spawn(index);
             self.probes[usize::from(index.0)] = None;
         }
         let (action, patience) = match action {
@@ -223,11 +246,12 @@ impl Node {
         None
     }
 
-    fn log_failure(&mut self, index: ServiceIndex, what: &str, why: FailedWhy) {
+    fn log_failure(&mut self, index: ServiceIndex, what: &str, why: FailedWhy) -> Failure {
         let why = self.attempts[usize::from(index.0)].handle_failure(why);
         let name = self.service_name(index);
         let text = format_args!("service {name} {what}: {why}");
         self.log.write(self.now, Class::WARN, text);
+        why
     }
 
     /// Whether a resource is a service that is down for a restart in place.
@@ -246,7 +270,7 @@ impl Node {
     }
 
     fn service(&self, index: ServiceIndex) -> &ServiceConfig {
-        &self.config.supervisor.services[usize::from(index.0)]
+        self.supervisor.config(index)
     }
 }
 

@@ -74,6 +74,12 @@ pub(crate) const SUBJECT: usize = 160;
 pub(crate) const SYSLOG_MESSAGE: usize = 2048;
 /// Syslog messages without an acknowledgement. After a broken connection they are sent again.
 pub(crate) const UNCONFIRMED: usize = 64;
+/// The same for batches of requests.
+pub(crate) const UNCONFIRMED_BATCHES: usize = 8;
+/// Bytes of requests that wait for one server.
+pub(crate) const REQUEST_BACKLOG: usize = 2 << 20;
+/// Between two reports of lost requests.
+pub(crate) const LOSS_REPORT: Duration = Duration::from_secs(60);
 /// Between two syslog datagrams, so that a backlog does not overflow the receiver's socket.
 pub(crate) const DATAGRAM_PACE: Duration = Duration::from_millis(1);
 /// Between two reports of a syslog server's failure. Each is an event, whose sending fails again.

@@ -23,6 +23,7 @@ mod text;
 mod watch;
 mod webhook;
 
+use std::cell::LazyCell;
 use std::net::IpAddr;
 use std::process::ExitCode;
 use std::sync::Arc;
@@ -34,6 +35,7 @@ use crate::all_well::AllWell;
 use crate::api::Api;
 use crate::outbox::Outbox;
 use crate::parent::Parent;
+use crate::syslog::requests::Queue;
 use crate::watch::Channels;
 
 fn main() -> ExitCode {
@@ -58,9 +60,17 @@ fn run() -> Result<(), Box<dyn std::error::Error>> {
     let api = Api::new(&setup);
     let channels = start_channels(&setup, &api, &parent)?;
     if !channels.is_empty() {
+        let (setup, parent) = (setup.clone(), parent.clone());
         std::thread::spawn(move || watch::run(&api, &setup, &parent, channels));
     }
-    pid1.receive::<()>()?;
+    let servers = setup.monitoring.syslog.iter();
+    let queues = LazyCell::new(|| {
+        Vec::from_iter(servers.map(|server| Queue::start(server, &setup.node, &parent)))
+    });
+    while let Some((requests, _)) = pid1.receive()? {
+        let batch = Arc::new((requests, text::now_ms()));
+        queues.iter().for_each(|queue| queue.push(&batch));
+    }
     Ok(())
 }
 

@@ -1,25 +1,26 @@
-//! Events and services' output as RFC 5424 messages, by UDP (RFC 5426), TCP (RFC 6587) or TLS
-//! (RFC 5425).
+//! Sends events and services' output to a syslog server.
 //!
 //! There is no queue here. Each server has its own position in the node's buffers, which advances
 //! with what its host has acknowledged.
 //! So output never displaces an event, and a gap shows how much was lost.
 
+mod connection;
+pub(crate) mod requests;
+
 use std::io;
-use std::net::UdpSocket;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Instant;
 
 use kodo_api::Level;
 use kodo_processes::notify::Outcome;
-use kodo_settings::monitoring::{Setup, Syslog, SyslogTransport};
+use kodo_settings::monitoring::{Setup, Syslog};
 
+use self::connection::{Connection, Record};
 use crate::api::Api;
-use crate::net::{self, Stream};
 use crate::outbox::Sent;
 use crate::parent::Reporter;
-use crate::{limits, text};
+use crate::{limits, net, text};
 
 const CRITICAL: u8 = 2;
 const WARNING: u8 = 4;
@@ -29,10 +30,8 @@ const INFORMATIONAL: u8 = 6;
 pub(crate) fn start(config: &Syslog, setup: &Setup, api: &Api, to: Reporter) -> Arc<AtomicBool> {
     let test = Arc::new(AtomicBool::new(false));
     let sender = Sender {
-        config: config.clone(),
-        node: setup.node.clone(),
+        connection: Connection::new(config, &setup.node),
         api: api.clone(),
-        link: None,
         next_event: 0,
         next_line: 0,
         confirmed: (0, 0),
@@ -43,25 +42,9 @@ pub(crate) fn start(config: &Syslog, setup: &Setup, api: &Api, to: Reporter) -> 
     test
 }
 
-enum Link {
-    Datagrams(UdpSocket),
-    Stream(Stream),
-}
-
-struct Record<'a> {
-    severity: u8,
-    time_ms: u64,
-    app: &'a str,
-    kind: &'a str,
-    seq: u64,
-    text: &'a str,
-}
-
 struct Sender {
-    config: Syslog,
-    node: String,
+    connection: Connection,
     api: Api,
-    link: Option<Link>,
     next_event: u64,
     next_line: u64,
     /// Both positions at the last acknowledgement, and the number of messages since.
@@ -77,7 +60,7 @@ impl Sender {
             match self.forward(is_test) {
                 Ok(()) => {
                     if is_test {
-                        let sent = Sent::Unconfirmed(self.config.server.clone());
+                        let sent = Sent::Unconfirmed(self.connection.config.server.clone());
                         reporter.report(Outcome::Sent, &sent.describe("test alert"));
                     }
                     std::thread::sleep(limits::POLL);
@@ -86,11 +69,11 @@ impl Sender {
                     if is_test || reported_at.is_none_or(|at| at.elapsed() > limits::SYSLOG_REPORT)
                     {
                         reported_at = Some(Instant::now());
-                        let why = net::describe(&self.config.server, &error);
+                        let why = net::describe(&self.connection.config.server, &error);
                         reporter
                             .report(Outcome::Retried, &format!("syslog failed, will retry: {why}"));
                     }
-                    self.link = None;
+                    self.connection.close();
                     (self.next_event, self.next_line) = self.confirmed;
                     std::thread::sleep(limits::RECONNECT);
                 }
@@ -102,16 +85,17 @@ impl Sender {
     /// left just before.
     fn forward(&mut self, is_test: bool) -> io::Result<()> {
         let events = self.api.events(self.next_event).unwrap_or_default();
-        let output = self.config.output.then(|| self.api.output(self.next_line)).flatten();
+        let output =
+            self.connection.config.output.then(|| self.api.output(self.next_line)).flatten();
         if output.as_ref().is_some_and(|output| output.next < self.next_line) {
             (self.next_line, self.confirmed.1) = (0, 0);
             return self.forward(is_test);
         }
         let lines = output.map_or_else(Vec::new, |output| output.lines);
         if events.is_empty() && lines.is_empty() {
-            return if is_test { self.connect() } else { Ok(()) };
+            return if is_test { self.connection.connect() } else { Ok(()) };
         }
-        self.connect()?;
+        self.connection.connect()?;
         let synchronized = self.api.status().and_then(|status| status.clock?.synchronized);
         for event in &events {
             self.send_gap(event.seq - self.next_event, "events", synchronized)?;
@@ -140,14 +124,8 @@ impl Sender {
         self.confirm()
     }
 
-    /// Checks, as far as the transport allows, that all messages so far have reached the server,
-    /// and records them as confirmed.
     fn confirm(&mut self) -> io::Result<()> {
-        match &self.link {
-            Some(Link::Stream(stream)) => stream.confirm()?,
-            // After a datagram, this shows a closed port.
-            _ => self.connect()?,
-        }
+        self.connection.confirm()?;
         (self.confirmed, self.unconfirmed) = ((self.next_event, self.next_line), 0);
         Ok(())
     }
@@ -162,60 +140,11 @@ impl Sender {
         self.send(&record, synchronized)
     }
 
-    /// Makes sure that there is a link without a known error.
-    fn connect(&mut self) -> io::Result<()> {
-        if let Some(Link::Datagrams(socket)) = &self.link {
-            return socket.take_error()?.map_or(Ok(()), Err);
-        }
-        if let Some(Link::Stream(stream)) = &mut self.link
-            && stream.is_open()
-        {
-            return Ok(());
-        }
-        let server = &self.config.server;
-        self.link = Some(match &self.config.transport {
-            SyslogTransport::Udp => Link::Datagrams(net::connect_udp(net::resolve(server)?[0])?),
-            SyslogTransport::Tcp => Link::Stream(Stream::connect(server, None)?),
-            SyslogTransport::Tls(trust) => Link::Stream(Stream::connect(server, Some(trust))?),
-        });
-        Ok(())
-    }
-
     fn send(&mut self, record: &Record<'_>, synchronized: Option<bool>) -> io::Result<()> {
         if self.unconfirmed == limits::UNCONFIRMED {
             self.confirm()?;
         }
         self.unconfirmed += 1;
-        let message = record.format(self.config.facility, &self.node, synchronized);
-        match self.link.as_mut().ok_or(io::ErrorKind::NotConnected)? {
-            Link::Datagrams(socket) => {
-                socket.send(message.as_bytes())?;
-                std::thread::sleep(limits::DATAGRAM_PACE);
-                socket.take_error()?.map_or(Ok(()), Err)
-            }
-            Link::Stream(stream) => stream.send(format!("{} {message}", message.len()).as_bytes()),
-        }
-    }
-}
-
-impl Record<'_> {
-    fn format(&self, facility: u8, node: &str, synchronized: Option<bool>) -> String {
-        // Without a timestamp the server uses the time of arrival, which is better than a wrong one.
-        let time = match synchronized {
-            Some(false) => "-".to_owned(),
-            _ => text::timestamp(self.time_ms),
-        };
-        let app: String = self.app.chars().filter(char::is_ascii_graphic).take(48).collect();
-        let message = format!(
-            "<{}>1 {time} {node} {} - {} [timeQuality tzKnown=\"1\" isSynced=\"{}\"]\
-             [meta sequenceId=\"{}\"] {}",
-            facility * 8 + self.severity,
-            if app.is_empty() { "-" } else { &app },
-            self.kind,
-            u8::from(synchronized == Some(true)),
-            self.seq % u64::from(i32::MAX.unsigned_abs()) + 1,
-            text::line(self.text),
-        );
-        text::cut(&message, limits::SYSLOG_MESSAGE).to_owned()
+        self.connection.send(std::slice::from_ref(record), synchronized)
     }
 }

@@ -36,6 +36,8 @@ pub struct Info {
     pub limit: u64,
     /// The `description` of its configuration; empty without one.
     pub description: String,
+    /// The log lines that it could not write.
+    pub dropped_lines: u64,
 }
 
 /// The state of the newest worker of the proxy service with this port, if it answers.
@@ -46,6 +48,7 @@ pub async fn info(port: u16) -> Option<Info> {
     Some(Info {
         connections: value("CurrConns")?.parse().ok()?,
         limit: value("Maxconn")?.parse().ok()?,
+        dropped_lines: value("DroppedLogs").and_then(|count| count.parse().ok()).unwrap_or(0),
         description: value("description").unwrap_or_default().to_owned(),
     })
 }

@@ -196,6 +196,12 @@ pub fn image(file_hash: u64, files: &Digests) -> u64 {
     first(hash)
 }
 
+/// A short hash of any value.
+#[must_use]
+pub fn digest(value: &impl Serialize) -> u64 {
+    first(Sha256::new_with_prefix(crate::bundle::encoded(value)))
+}
+
 fn first(hash: Sha256) -> u64 {
     let [a, b, c, d, e, f, g, h, ..]: [u8; 32] = hash.finalize().into();
     u64::from_be_bytes([a, b, c, d, e, f, g, h])

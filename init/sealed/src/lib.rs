@@ -11,6 +11,7 @@ pub mod bundle;
 pub mod cipher;
 pub mod files;
 pub mod manifest;
+pub mod root;
 pub mod run;
 mod seal;
 pub mod slot;

@@ -11,9 +11,16 @@ use super::bundle::{Bundle, NONCE, TooLarge, Unopened};
 use super::seal::Kind;
 use super::{LARGEST, Update};
 use crate::files::Listing;
+use crate::root::Roots;
 
 const SEALED: Kind = Kind { magic: b"kodo file 3\0", purpose: b"kodo file 3", largest: LARGEST };
 const KEPT: Kind = Kind { magic: b"kodo kept 2\0", purpose: b"kodo kept 2", largest: LARGEST };
+
+/// These have a manifest and then its roots. They are used only if it has any.
+const SEALED_ROOTS: Kind =
+    Kind { magic: b"kodo file 4\0", purpose: b"kodo file 4", largest: LARGEST };
+const KEPT_ROOTS: Kind =
+    Kind { magic: b"kodo kept 3\0", purpose: b"kodo kept 3", largest: LARGEST };
 
 /// A cluster file, and the listings of its services' files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -26,6 +33,9 @@ pub struct Manifest {
     pub key: Key,
     /// The listing of each service that has `files`, by the service's name.
     pub listings: BTreeMap<String, Listing>,
+    /// From an operator, the roots that change. From a node, all that are not those of its image.
+    #[serde(skip)]
+    pub roots: Roots,
 }
 
 /// An update in either form.
@@ -46,6 +56,9 @@ impl AnyUpdate {
         self.bundle().fits()?;
         match self {
             AnyUpdate::Inline(update) => update.seal(key, old, nonce),
+            AnyUpdate::Listed(manifest) if !manifest.roots.is_empty() => {
+                SEALED_ROOTS.seal(key, old, nonce, &(manifest, &manifest.roots))
+            }
             AnyUpdate::Listed(manifest) => SEALED.seal(key, old, nonce, manifest),
         }
     }
@@ -55,6 +68,9 @@ impl AnyUpdate {
     /// # Errors
     /// Why this node refuses it.
     pub fn open(sealed: Vec<u8>, keys: &[Key], running: u64) -> Result<AnyUpdate, Unopened> {
+        if sealed.starts_with(SEALED_ROOTS.magic) {
+            return SEALED_ROOTS.open(keys, running, sealed).map(with_roots);
+        }
         match sealed.starts_with(SEALED.magic) {
             true => SEALED.open(keys, running, sealed).map(AnyUpdate::Listed),
             false => Update::open(sealed, keys, running).map(AnyUpdate::Inline),
@@ -66,6 +82,9 @@ impl AnyUpdate {
     /// # Errors
     /// Why it is not for this image.
     pub fn kept(sealed: Vec<u8>, keys: &[Key], image: u64) -> Result<AnyUpdate, Unopened> {
+        if sealed.starts_with(KEPT_ROOTS.magic) {
+            return KEPT_ROOTS.open(keys, image, sealed).map(with_roots);
+        }
         match sealed.starts_with(KEPT.magic) {
             true => KEPT.open(keys, image, sealed).map(AnyUpdate::Listed),
             false => Update::kept(sealed, keys, image).map(AnyUpdate::Inline),
@@ -79,6 +98,9 @@ impl AnyUpdate {
     pub fn keep(&self, key: &Key, image: u64, nonce: [u8; NONCE]) -> Result<Vec<u8>, TooLarge> {
         match self {
             AnyUpdate::Inline(update) => update.keep(key, image, nonce),
+            AnyUpdate::Listed(manifest) if !manifest.roots.is_empty() => {
+                KEPT_ROOTS.seal(key, &[image], nonce, &(manifest, &manifest.roots))
+            }
             AnyUpdate::Listed(Manifest { number, bundle, listings, .. }) if listings.is_empty() => {
                 Update::without_files(*number, bundle).keep(key, image, nonce)
             }
@@ -112,4 +134,8 @@ impl AnyUpdate {
             AnyUpdate::Listed(manifest) => manifest.listings.get(service).cloned(),
         }
     }
+}
+
+fn with_roots((manifest, roots): (Manifest, Roots)) -> AnyUpdate {
+    AnyUpdate::Listed(Manifest { roots, ..manifest })
 }

@@ -55,6 +55,12 @@ impl Beneath {
         }
     }
 
+    /// Creates a named pipe.
+    pub fn fifo(&self, path: &Path) -> Result<()> {
+        let (parent, name) = self.parent(path)?;
+        Ok(rustix::fs::mkfifoat(&parent, name, Mode::empty())?)
+    }
+
     /// Free bytes of the file system. `None` if it has no limit.
     pub fn free(&self) -> Result<Option<u64>> {
         let found = rustix::fs::fstatvfs(&self.0)?;

@@ -81,6 +81,10 @@ pub fn used(path: &Path) -> Result<u8> {
     Ok(u8::try_from(blocks.max(files)).unwrap_or(100))
 }
 
+/// Raises the limit on the files of the root file system, a tmpfs(5). Each hard link counts as one.
+pub fn allow_many_links() -> Result<()> {
+    Ok(rustix::mount::mount_remount("/", MountFlags::empty(), "nr_inodes=16m")?)
+}
 #[cfg(test)]
 mod tests {
     use super::*;

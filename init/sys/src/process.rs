@@ -481,6 +481,11 @@ pub fn pipe(owner: u32) -> Result<(OwnedFd, OwnedFd)> {
     Ok((reader, writer))
 }
 
+/// Gives a pipe room for so many bytes (`F_SETPIPE_SZ`, fcntl(2)).
+pub fn resize_pipe(pipe: &OwnedFd, bytes: usize) -> Result<()> {
+    Ok(rustix::pipe::fcntl_setpipe_size(pipe, bytes).map(drop)?)
+}
+
 /// Like [`pipe`], but both ends block.
 pub fn blocking_pipe(owner: u32) -> Result<(OwnedFd, OwnedFd)> {
     let (reader, writer) = pipe_with(PipeFlags::CLOEXEC)?;

@@ -17,12 +17,14 @@ use kodo_node::WITNESS_PORT;
 use kodo_processes::admin::Active;
 use kodo_processes::loader::{Boot, FromLoader};
 use kodo_processes::spawn;
+use kodo_sealed::root::{self, Roots};
 use kodo_settings::image::{ENROLLED, PARAMETER};
 use kodo_sys::beneath::Beneath;
 use kodo_sys::cmdline;
 use kodo_sys::confine::Access;
 use kodo_sys::filter::DHCP_CLIENT;
 
+use crate::reader::versions::Versions;
 use crate::reader::{self, Running};
 use crate::setup::{self, Starts};
 use crate::{Outcome, enrolled};
@@ -103,18 +105,25 @@ pub fn settings(
         plan.ports().find_map(|port| port.udp),
         node.nics.iter().any(|nic| nic.dhcp).then_some(DHCP_CLIENT),
     ];
+    let active = active(cluster, config.engine.file_hash);
+    let versions = Versions::new(cluster, read_roots(cluster), &active.files);
     let boot = Boot {
         cluster: cluster.name.clone(),
         plan,
-        active: active(cluster, config.engine.file_hash),
+        active: Active { roots: versions.status(), ..active },
         watchdog: cluster.watchdog.timeout + config.engine.timing.keepalive.min(SLACK),
         softdog: cluster.watchdog.softdog,
         udp_ports: udp_ports.into_iter().flatten().collect(),
         config: Box::new(config.clone()),
     };
-    let running =
-        reader::memory(&Running { bundle, config, starts, certificates: Default::default() })
-            .map_err(|error| format!("cannot keep the running cluster file in memory: {error}"));
+    let running = reader::memory(&Running {
+        bundle,
+        config,
+        starts,
+        versions,
+        certificates: Default::default(),
+    })
+    .map_err(|error| format!("cannot keep the running cluster file in memory: {error}"));
     Ok((boot, running))
 }
 
@@ -195,4 +204,12 @@ fn read_starts(cluster: &Cluster) -> Result<Starts, String> {
         start.map_err(|why| format!("{path}: {why}"))
     };
     services.map(|service| Ok((service.name.clone(), read(&service.name)?))).collect()
+}
+
+fn read_roots(cluster: &Cluster) -> Roots {
+    let read = |service: &cluster::Service| {
+        let bytes = fs::read(format!("{}/{}", jailed(root::DIRECTORY), service.name)).ok()?;
+        Some((service.name.clone(), kodo_sealed::bundle::whole(&bytes)?))
+    };
+    cluster.services.iter().filter_map(read).collect()
 }

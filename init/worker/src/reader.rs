@@ -9,6 +9,7 @@
 
 mod deliveries;
 mod replaced;
+pub(crate) mod versions;
 
 use std::os::fd::{AsFd as _, OwnedFd};
 
@@ -24,6 +25,7 @@ use kodo_sealed::manifest::AnyUpdate;
 use kodo_sys::machine::random;
 use serde::{Deserialize, Serialize};
 
+use self::versions::Versions;
 use crate::helpers::files::plan::{Delivery, Plan};
 use crate::setup::Starts;
 use crate::{Outcome, setup};
@@ -52,6 +54,7 @@ pub(crate) struct Running {
     pub(crate) config: kodo_node::Config,
     /// How the image starts the services that have a root.
     pub(crate) starts: Starts,
+    pub(crate) versions: Versions,
     /// Empty until an update is active.
     pub(crate) certificates: replaced::Certificates,
 }
@@ -170,6 +173,7 @@ fn peer_key(image: &[Key], accepted: &[Key]) -> Key {
 /// configuration. The error is the reason for refusing the update.
 fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     let Known { node, image, running, active } = known;
+    let originals = &image.versions;
     let old = Cluster::of_bundle(&running.bundle, NAME).map_err(|items| error_text(&items))?;
     let booted = Cluster::of_bundle(&image.bundle, NAME).map_err(|items| error_text(&items))?;
     let image = &image.config.engine.keys;
@@ -194,7 +198,7 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
         update.number = Some(number);
     }
     let new = Cluster::of_bundle(update.bundle(), NAME).map_err(|items| error_text(&items))?;
-    let changes = new.changes_on(&booted, &old);
+    let mut changes = new.changes_on(&booted, &old);
     // No node counts on a node that boots, so all of its keys may change.
     if source == Source::Operator {
         new.unfit(&old, &changes)?;
@@ -206,9 +210,28 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     if let Some(fault) = config.engine.fault() {
         return Err(format!("no node can run it: {fault}").into());
     }
-    let duties = setup::duties(&new, position, &config, &slots, &running.starts)?;
-    let services = deliveries::of(&new, &update, &changes, &duties, &running.starts)?;
-    let (files, new_files) = deliveries::digests(&new, &services, &active.files)?;
+    let (files, new_files) = deliveries::digests(&new, &update, &active.files)?;
+    let versions = running.versions.after(originals, (&mut update, source), &new, &files)?;
+    let starts = versions.starts(running.starts.clone())?;
+    let mut duties = setup::duties(&new, position, &config, &slots, &starts)?;
+    for setup in duties.services.iter_mut().flatten() {
+        if let Some(root) = &mut setup.root {
+            root.directory = format!("/srv/{}", versions.directory(originals, &setup.name));
+        }
+    }
+    let next = deliveries::Next {
+        known,
+        booted: &booted,
+        cluster: &new,
+        update: &update,
+        changes: &changes,
+        config: &config,
+        duties: &duties,
+        starts: &starts,
+        versions: &versions,
+    };
+    let services = next.deliveries()?;
+    changes.extend(next.unlisted_changes());
     let settings =
         settings(&changes, files.keys().filter(|name| files.get(*name) != active.files.get(*name)));
     let changes = changes.iter().map(Change::to_string).chain(new_files);
@@ -216,7 +239,13 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
         settings,
         changes: lines(&changes.collect::<Vec<String>>()),
         key_step: api::KeyStep::between(&old.keys, &new.keys),
-        active: Active { file: config.engine.file_hash, number, files, ..active.clone() },
+        active: Active {
+            file: config.engine.file_hash,
+            number,
+            files,
+            roots: versions.status(),
+            ..active.clone()
+        },
         config: config.clone(),
         duties,
     };
@@ -229,6 +258,7 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
         bundle: update.bundle().clone(),
         config,
         starts: running.starts.clone(),
+        versions,
         certificates: replaced::certificates(&new, &update),
     };
     Ok(Made { services, read, keeps, update })
@@ -252,7 +282,7 @@ fn settings<'a>(
         key: place.keys.join("."),
         cost: match takes {
             Takes::Nothing => Cost::Nothing,
-            Takes::Restart => Cost::Restart,
+            Takes::Deploy | Takes::Restart => Cost::Restart,
             Takes::Images => Cost::Images,
         },
     }));

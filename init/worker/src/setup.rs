@@ -165,6 +165,7 @@ fn service(
         probe: Vec::new(),
         notifies: false,
         jobs: service.jobs.clone(),
+        request_log: service.request_log.then_some(1),
     };
     match &service.kind {
         ServiceKind::Builtin => Ok(builtin(cluster, service, common)),

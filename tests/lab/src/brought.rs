@@ -109,6 +109,20 @@ pub fn container(dir: &Path) {
     ]);
     tool("umoci", &words);
     tool("umoci", &["tag", "--image", &image, "web-1.0"]);
+    save(dir);
+}
+
+/// Adds a layer with one file to the [`container`] in the directory.
+pub fn add_layer(dir: &Path, path: &str, content: &[u8]) {
+    let [image, file] = ["layout:web", "layer"].map(|name| dir.join(name).display().to_string());
+    std::fs::write(&file, content).expect("a file");
+    tool("umoci", &["insert", "--image", &image, &file, path]);
+    tool("umoci", &["tag", "--image", &image, "web-1.0"]);
+    save(dir);
+}
+
+fn save(dir: &Path) {
+    let layout = dir.join("layout").display().to_string();
     tool("umoci", &["gc", "--layout", &layout]);
     let archive = dir.join("image.tar").display().to_string();
     tool("tar", &["-C", &layout, "-cf", &archive, "."]);

@@ -37,7 +37,8 @@ impl Scripted {
         Scripted::boot(Scripted::image(cluster, modules, script), Vec::new())
     }
 
-    fn image(cluster: Cluster, modules: &str, script: &str) -> Boot {
+    /// The cluster's machines with a script as their PID 1.
+    pub fn image(cluster: Cluster, modules: &str, script: &str) -> Boot {
         let image = make(programs(), NAME, &text(cluster), |request| {
             request.plan.modules.extend(modules.split(' ').map(str::to_owned));
         });

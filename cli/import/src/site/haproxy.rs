@@ -10,6 +10,7 @@ use crate::draft::Place;
 use crate::text::uncommented;
 use crate::tree::absolute;
 
+const REQUEST_LOG: &str = "log stdout format raw daemon";
 const SECTIONS: &str = "global defaults frontend backend listen peers resolvers userlist mailers cache program ring http-errors fcgi-app log-forward";
 /// The word after each of these is a file.
 const BEFORE_FILES: &str = "crt crt-list ca-file ca-verify-file crl-file ssl-dh-param-file tls-ticket-keys lua-load -f file lf-file config";
@@ -57,7 +58,12 @@ fn replacement(section: &str, words: &[&str]) -> Option<(&'static str, &'static 
         ["log", to, ..]
             if is_unix_socket(to) || to.starts_with("127.") || to.starts_with("localhost") =>
         {
-            ("log stdout format raw daemon notice", "a node has no syslog daemon")
+            let is_quiet =
+                words.iter().any(|word| is_in("notice warning err crit alert emerg", word));
+            (
+                if is_quiet { "log stderr format raw daemon notice" } else { REQUEST_LOG },
+                "a node has no syslog daemon",
+            )
         }
         _ => return None,
     })
@@ -106,7 +112,7 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
         };
         out.push('\n');
         match words[..] {
-            ["log", ..] if change.is_some() => site.lose_log(&place),
+            ["log", ..] if matches!(change, Some((REQUEST_LOG, _))) => site.keep_log(&place),
             ["stats", ..] if change.is_some() => site.draft.dropped(
                 &place,
                 "stats socket",

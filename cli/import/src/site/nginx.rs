@@ -418,7 +418,7 @@ fn adapt_directive(
     let [name, value, rest @ ..] = words else { return None };
     let is_remote = value.starts_with("syslog:")
         && !["=unix:", "=127.", "=localhost"].iter().any(|local| value.contains(local));
-    seen.has_access_log |= *name == "access_log" && is_remote && seen.blocks == ["http"];
+    seen.has_access_log |= *name == "access_log" && *value != "off" && seen.blocks == ["http"];
     match *name {
         "user" | "daemon" | "pid" | "working_directory" | "worker_priority" => {
             return Some((String::new(), CONFINED));
@@ -430,8 +430,16 @@ fn adapt_directive(
             ));
         }
         "access_log" if !is_remote && *value != "off" => {
-            site.lose_log(place);
-            return Some((String::new(), "a node has no log files"));
+            site.keep_log(place);
+            // The buffers of several workers would mix in a pipe.
+            let kept = rest.iter().filter(|word| {
+                !["buffer=", "flush=", "gzip"].iter().any(|key| word.starts_with(key))
+            });
+            let kept = String::from_iter(kept.flat_map(|word| [" ", word]));
+            return Some((
+                format!("access_log /dev/stdout{kept};"),
+                "this goes to the syslog servers",
+            ));
         }
         "load_module" => {
             seen.has_other_module |= !value.ends_with("ngx_stream_module.so");

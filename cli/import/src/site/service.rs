@@ -55,6 +55,7 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place, is_alone: bool
         "open_files",
         format!("{}   # its own files set the limits", kodo_config::haproxy::OPEN_FILES),
     ));
+    words.extend(site.logs_requests.then(|| ("request_log", "true".to_owned())));
     let lists = [("debian", site.packages), ("keep", site.keep), ("writable", site.writable)];
     words.extend(
         lists

@@ -28,7 +28,7 @@ fn hosts_and_redirects_keep_their_order() {
             "server: address=172.24.1.2:8090",
             "route: header_regex={ Host = forum.example.net } timeout=45s",
             "server: address=172.24.1.3:4567",
-            "proxy: name=proxy-80 vip=vip port=80 methods=[GET, HEAD, POST] client_timeout=10s",
+            "proxy: name=proxy-80 vip=vip port=80 methods=[GET, HEAD, POST] client_timeout=10s request_log=true",
             "route: path=/.well-known/acme-challenge/ timeout=45s",
             "server: address=127.0.0.1:9080",
             "route: header_regex={ Host = wiki.example.net } redirect=https://wiki.example.net",

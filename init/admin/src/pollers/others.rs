@@ -3,11 +3,11 @@
 //! A node proves that it belongs to the cluster with a token derived from the cluster key. Updates
 //! are sealed: this child passes them on unread, and PID 1 alone decides on them.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use kodo_api::{self as api, Active, FileRefused, PeerReport};
+use kodo_api::{self as api, Active, FileRefused, PeerReport, ServiceRoot};
 use kodo_http::{Bytes, Method, Request, header};
 use kodo_processes::admin::ToNode;
 use tokio::net::TcpStream;
@@ -49,7 +49,21 @@ impl Heard {
             {
                 let files = active.files.iter();
                 let other = files.filter(|(name, digest)| theirs.files.get(*name) != Some(digest));
-                node.other_files = other.map(|(name, _)| name.clone()).collect();
+                let has_other_root = |(name, ours): &(&String, &ServiceRoot)| {
+                    let theirs = theirs.roots.as_ref().and_then(|roots| roots.get(*name));
+                    theirs.is_some_and(|theirs| {
+                        theirs.source != ours.source && theirs.deployed != ours.deployed
+                    })
+                };
+                let deployed = active
+                    .roots
+                    .iter()
+                    .flatten()
+                    .filter(has_other_root)
+                    .map(|(name, _)| name.clone());
+                let names =
+                    BTreeSet::from_iter(other.map(|(name, _)| name.clone()).chain(deployed));
+                node.other_files = names.into_iter().collect();
             }
         }
         status.active = Some(active);

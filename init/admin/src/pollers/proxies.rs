@@ -37,6 +37,7 @@ pub(crate) fn add_use(route: &mut Balancer, used: &Used) {
 
 /// Logs each server of one HAProxy that goes down or comes back, for ever.
 pub(crate) async fn watch(app: Arc<App>, proxy: Proxies) {
+    tokio::spawn(watch_log(app.clone(), proxy.clone()));
     loop {
         sleep(limits::PROXY_LOOK).await;
         for route in routes(&proxy).await {
@@ -79,6 +80,25 @@ pub(crate) async fn watch(app: Arc<App>, proxy: Proxies) {
                     .await;
             }
         }
+    }
+}
+
+/// Logs how many lines HAProxy has dropped. It does that when its threads write at the same moment.
+async fn watch_log(app: Arc<App>, proxy: Proxies) {
+    let mut known = 0;
+    loop {
+        sleep(limits::PROXY_LOG_LOOK).await;
+        let Some(Info { dropped_lines, .. }) = info(&proxy).await else { continue };
+        // A reload resets the count.
+        if let lost @ 1.. = dropped_lines.checked_sub(known).unwrap_or(dropped_lines) {
+            app.node
+                .note(
+                    Class::WARN,
+                    &format!("{lost} lines of a proxy's log were lost: HAProxy has dropped them"),
+                )
+                .await;
+        }
+        known = dropped_lines;
     }
 }
 

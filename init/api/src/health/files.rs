@@ -14,7 +14,7 @@ impl Applied {
                 self.progress >> 20
             )),
             Install::Missing => Some(format!(
-                "{node} has older `files` than were applied, and is fetching them from another node \
+                "{node} has older `files` or versions than were applied, and is fetching them from another node \
                  ({} MB so far); if none has them, run `kodo apply` again",
                 self.progress >> 20
             )),

@@ -49,6 +49,21 @@ pub struct Active {
     /// Whether the configuration is installed and stored on this node; absent from an older node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub applied: Option<Applied>,
+    /// The root file system of each service that has one; absent from an older node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub roots: Option<BTreeMap<String, ServiceRoot>>,
+}
+
+/// The version of a service's root file system.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct ServiceRoot {
+    /// Hash of the settings from which it was built.
+    pub settings: String,
+    /// Digest of its container image, program and recipe directory.
+    pub source: String,
+    /// Digest of its content, unless it is that of the node's image.
+    pub deployed: Option<String>,
 }
 
 impl Active {
@@ -98,7 +113,7 @@ pub struct Change {
 pub enum Cost {
     /// All services keep running.
     Nothing,
-    /// The group stops and starts again.
+    /// The service or its group stops and starts again.
     Restart,
     /// The nodes need new images.
     Images,

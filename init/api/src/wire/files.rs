@@ -29,6 +29,8 @@ pub struct Applied {
     pub progress: u64,
     /// Whole days left for each service whose certificate expires soon; negative once it has.
     pub certificates: BTreeMap<String, i64>,
+    /// Whether a version of a service is on trial, or a service has yet to restart for one.
+    pub deploying: bool,
 }
 
 /// Whether the services have the files of the active update.

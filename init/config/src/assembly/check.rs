@@ -46,6 +46,11 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
     let admin = file.admin.map(|(table, tokens)| admin::read(sink, table, tokens, load));
 
     let (nodes, peers) = file.nodes.into_iter().unzip();
+    let request_log = file
+        .services
+        .iter()
+        .find_map(|(table, ..)| table.place("request_log"))
+        .or(file.proxies.iter().find_map(|(table, _)| table.place("request_log")));
     let nodes = node::read(sink, nodes, load, readable);
     let written = (file.services, file.vips, file.volumes, file.synced);
     let mut resources = resources(sink, written, &nodes, admin.as_ref(), load, readable);
@@ -143,6 +148,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
     }
     (cluster.monitoring, cluster.all_well) =
         monitoring::read(sink, &file.monitoring, &cluster, load);
+    monitoring::require_syslog(sink, request_log, &cluster);
     if let Some(admin) = &mut cluster.admin {
         admin.tls.load(sink, &cluster.nodes, load);
     }

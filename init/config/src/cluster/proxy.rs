@@ -38,6 +38,9 @@ pub struct Proxy {
     /// The threads of its group's proxies together.
     #[serde(skip)]
     pub threads: Option<u32>,
+    /// Whether its requests go to the syslog servers.
+    #[serde(skip)]
+    pub request_log: bool,
     /// How long a client may be silent.
     pub client_timeout: Duration,
     /// Request headers to remove.
@@ -173,5 +176,8 @@ pub(super) fn hash_newer_settings(proxies: &[Proxy], hash: &mut Hash) {
     }
     for proxy in proxies.iter().filter(|proxy| proxy.threads.is_some()) {
         hash.add("threads", &(&proxy.name, proxy.threads));
+    }
+    for proxy in proxies.iter().filter(|proxy| proxy.request_log) {
+        hash.add("request log", &proxy.name);
     }
 }

@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use kodo_sealed::files::digest;
 use kodo_settings::service::{Bounds, Job, ProbeKind, Signal};
 use serde::{Serialize, Serializer};
 use toml::Spanned;
@@ -52,6 +53,12 @@ pub struct Service {
     /// Its scheduled commands.
     #[serde(skip)]
     pub jobs: Vec<Job>,
+    /// Whether it is restarted for new `files`.
+    #[serde(skip)]
+    pub restart_for_files: bool,
+    /// Whether its standard output is a log of requests, for the syslog servers.
+    #[serde(skip)]
+    pub request_log: bool,
     /// With a built-in recipe: the same service by the [`Edition::Hashed`] of that recipe.
     #[serde(skip)]
     pub(crate) hashed: Option<Box<Service>>,
@@ -126,20 +133,50 @@ impl ServiceKind {
 }
 
 impl Service {
-    /// If the hash changes, the service was redefined and must restart.
+    /// Whether a new version restarts only this service and the later ones of its group.
+    #[must_use]
+    pub fn is_deployable(&self) -> bool {
+        self.kind.root().is_some() && self.proxies_of.is_none()
+    }
+
+    /// If this hash changes, the service's group must stop.
     pub(crate) fn spec_hash(&self) -> u32 {
-        let files = self.files.as_ref().map(Spanned::get_ref);
+        let version = (!self.is_deployable()).then(|| self.start_hash());
+        spec_hash(&(version, self.promotable, self.everywhere))
+    }
+
+    /// If this hash changes, the service must restart.
+    #[must_use]
+    pub fn start_hash(&self) -> u64 {
         let mut kind = self.kind.clone();
         if let ServiceKind::Root(root) = &mut kind {
             // The running service does not depend on it.
             root.check_arguments = None;
         }
-        let hash = spec_hash(&(&kind, self.port, files, self.promotable, self.everywhere));
-        let hash = self.layout().map_or(hash, |layout| spec_hash(&(hash, layout)));
-        match (self.open_files, self.port >= 1024 && self.ports().any(|port| port < 1024)) {
-            (None, false) => hash,
-            newer => spec_hash(&(hash, newer)),
-        }
+        let limits = (self.open_files, self.has_low_port());
+        digest(&(
+            kind,
+            self.layout(),
+            self.port,
+            &self.files,
+            limits,
+            self.restart_for_files,
+            self.root_hash(),
+        ))
+    }
+
+    /// If this hash changes, the service needs another root. Stored updates contain it, so a later
+    /// setting may enter it only where it is used.
+    #[must_use]
+    pub fn root_hash(&self) -> u64 {
+        let root = self.hashed.as_deref().unwrap_or(self).kind.root().map(|root| {
+            let Root { origin, recipe, keep, links, files_at, writable, layout, .. } = root;
+            let agent = root.agent.as_ref().map(|agent| (&agent.provider, &agent.kind));
+            let layout =
+                (&layout.whole_packages, Vec::from_iter(layout.places.keys()), &layout.persistent);
+            (origin, recipe, keep, links, files_at, writable, agent, layout)
+        });
+        digest(&(root, self.port, self.files.is_some(), self.request_log))
     }
 }
 
@@ -178,7 +215,7 @@ fn as_hashed<S: Serializer>(kind: &ProbeKind, serializer: S) -> Result<S::Ok, S:
 }
 
 /// The recipe of a service.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub enum Recipe {
     /// One of [`crate::recipe::READY`], by name.
     Ready(String),
@@ -188,6 +225,11 @@ pub enum Recipe {
 
 /// Adds the settings that are left out of the serialized Service, if the file sets them.
 pub(super) fn hash_newer_settings(services: &[Service], hash: &mut Hash) {
+    for service in
+        services.iter().filter(|service| service.restart_for_files || service.request_log)
+    {
+        hash.add("deploy", &(&service.name, service.restart_for_files, service.request_log));
+    }
     for service in services.iter().filter(|service| service.probe.busy_timeout != BUSY_TIMEOUT) {
         hash.add("busy timeout", &(&service.name, service.probe.busy_timeout));
     }

@@ -67,6 +67,8 @@ impl fmt::Display for Place {
 pub enum Takes {
     /// None: all services keep running.
     Nothing,
+    /// The service restarts, and so do the later services of its group.
+    Deploy,
     /// The group concerned stops and starts again.
     Restart,
     /// New images must be built, and the nodes booted from them one by one.
@@ -84,6 +86,7 @@ impl fmt::Display for Change {
         }?;
         f.write_str(match self.takes {
             Takes::Nothing => "",
+            Takes::Deploy => " (the service restarts)",
             Takes::Restart => " (its group restarts)",
             Takes::Images => " (needs new images)",
         })

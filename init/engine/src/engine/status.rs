@@ -105,6 +105,11 @@ impl Engine {
         wish.is_some_and(|wish| !wish.lasting)
     }
 
+    /// The node that an operator has made the preferred one of a group.
+    pub fn lasting_wish(&self, group: GroupId) -> Option<NodeId> {
+        self.registers.prefer(group).filter(|wish| wish.lasting).map(|wish| wish.node)
+    }
+
     /// Nodes on which all of a group runs, as far as heard. A clone may have several.
     pub fn runs_on(&self, group: GroupId) -> NodeSet {
         let nodes = NodeSet::first(self.config.nodes.len());

@@ -89,7 +89,7 @@ impl Pid1 {
             Process::Proxy => self.resume_proxies(),
             Process::Filter => self.resume_filter(),
             Process::Bgp => self.give(Input::Speaker(Speaker::Started)),
-            Process::Console => self.connect_observer(Process::Console, Process::Svc),
+            Process::Console | Process::Notify => self.connect_observer(process, Process::Svc),
             Process::Admin => {
                 for helper in [Process::Svc, Process::Balancer, Process::Proxy, Process::Filter] {
                     self.connect_observer(Process::Admin, helper);

@@ -8,6 +8,7 @@ use kodo_node::io::{Input, Token};
 use kodo_processes::Process;
 use kodo_processes::admin::FromNode;
 use kodo_processes::dev::{FromDev, ToDev};
+use kodo_processes::files::Verdict;
 use kodo_processes::net::{FromNet, Part};
 use kodo_processes::svc::FromSvc;
 use kodo_sys::clock;
@@ -109,6 +110,7 @@ impl Pid1 {
             FromSvc::Certificate(service, days) => {
                 self.reload.files.record_file_expiry(service, days);
             }
+            FromSvc::Quoted(trial, why) => self.send_verdict(trial, Verdict::Refused(why)),
             FromSvc::Reloaded(service, found) => self.handle_reloaded(service, found),
             FromSvc::Log(class, text) => self.note(&class, &text),
             FromSvc::Fault(reason, subject, cause) => {

@@ -2,7 +2,7 @@
 //!
 //! Starts the helper when it is first needed, and relays to it. Owns the order of files and
 //! processes: while the files of an update are being loaded, a node that boots does not join the
-//! cluster, and no service with files starts. That wait ends if loading makes no progress. It also
+//! cluster, and no service with files or a new version starts. That wait ends if loading makes no progress. It also
 //! drives each service's [`Reloader`].
 
 mod reloader;
@@ -158,7 +158,7 @@ impl Pid1 {
     }
 
     pub(super) fn files_event(&mut self) {
-        let Some((message, _)) = self.hear(Process::Files) else { return };
+        let Some((message, memory)) = self.hear(Process::Files) else { return };
         let files = &mut self.reload.files;
         match message {
             FromFiles::Done(token, result) => self.answer_done(token, result),
@@ -169,6 +169,12 @@ impl Pid1 {
             FromFiles::Installed(number, is) => {
                 files.reloaders().for_each(|reloader| reloader.handle_installed(number, is));
             }
+            FromFiles::TryVersions(number) => {
+                let versions: Option<Vec<_>> =
+                    memory.and_then(|memory| kodo_channel::memory::decode(memory).ok());
+                self.try_versions(number, &versions.unwrap_or_default());
+            }
+            FromFiles::EndTrials => self.end_trials(),
             FromFiles::Report(report) => self.files_reported(report),
             FromFiles::Log(class, text) => self.note(&class, &text),
         }
@@ -177,6 +183,7 @@ impl Pid1 {
     /// Ends the trials of a files helper that has exited.
     pub(super) fn handle_files_exit(&mut self) {
         self.reload.files.reloaders().for_each(Reloader::cancel_trial);
+        self.end_trials();
     }
 
     /// Sends the active update to a restarted files helper, which has undone any trial by then.
@@ -213,8 +220,10 @@ impl Pid1 {
             Install::Missing => Some(PEER_TIMEOUT),
             Install::Done | Install::Failed => None,
         };
+        let deploying = self.is_deploying();
         let applied = &mut self.reload.active.applied;
-        *applied = Applied { certificates: core::mem::take(&mut applied.certificates), ..new };
+        *applied =
+            Applied { deploying, certificates: core::mem::take(&mut applied.certificates), ..new };
         if advanced {
             self.wait_for_files(timeout.map(|timeout| clock::boottime() + timeout));
         }
@@ -252,9 +261,10 @@ impl Pid1 {
         match *action {
             Action::Spawn(id, _) => {
                 self.reload.files.service(id).reloader.handle_start(clock::boottime());
-                let setup = self.plan.duties.service(id);
-                let has_files = setup
-                    .is_some_and(|service| self.reload.files.wanted.contains_key(&service.name));
+                self.switch_version(id);
+                let has_files = self.plan.duties.service(id).is_some_and(|setup| {
+                    self.awaits_version(id) || self.reload.files.wanted.contains_key(&setup.name)
+                });
                 let waits = has_files && self.loads_files();
                 if waits {
                     self.reload.files.held.push((id, ToSvc::Act(token, action.clone())));
@@ -274,7 +284,8 @@ impl Pid1 {
     fn send_held(&mut self, selected: impl Fn(ServiceId) -> bool) {
         let files = &mut self.reload.files;
         for (id, start) in Vec::from_iter(files.held.extract_if(.., |(id, _)| selected(*id))) {
-            files.service(id).reloader.handle_start(clock::boottime());
+            self.reload.files.service(id).reloader.handle_start(clock::boottime());
+            self.switch_version(id);
             // If the svc helper takes no requests, the start fails by its deadline.
             let _ = self.processes.send(Process::Svc, &start);
         }

@@ -35,6 +35,7 @@ mod services;
 mod slots;
 mod stalls;
 mod supervise;
+mod versions;
 mod volume;
 
 use std::os::fd::OwnedFd;
@@ -121,6 +122,7 @@ pub(crate) struct Pid1 {
     processes: Processes,
     faults: faults::Faults,
     services: services::Services,
+    versions: versions::Versions,
     /// Whether all drivers are loaded, so that helpers may look for their disks.
     has_drivers: bool,
     /// Devices of this machine.
@@ -179,6 +181,7 @@ impl Pid1 {
             processes: parts.processes,
             faults: faults::Faults::default(),
             services: services::Services::default(),
+            versions: versions::Versions::default(),
             has_drivers: false,
             devices: Vec::new(),
 
@@ -254,6 +257,7 @@ impl Pid1 {
         }
         self.end_balancer_waits(now);
         self.drive_reloads(now);
+        self.drive_versions();
         self.hurry_links(now);
         self.explain_stall(now);
         if now >= self.checks_due {

@@ -16,7 +16,6 @@ use kodo_processes::Process;
 use kodo_processes::admin::{Active, FileRead, FromNode};
 use kodo_processes::files::ToFiles;
 use kodo_processes::plan::Duties;
-use kodo_processes::probe::ToProbe;
 use kodo_processes::reader::{FromReader, Part, Read, Source, ToReader};
 use kodo_sys::{AsFd, BorrowedFd, clock};
 
@@ -284,7 +283,9 @@ impl Pid1 {
         if question.step != Step::Stage {
             let plan = core::mem::take(&mut self.reload.parts).files;
             let plan = plan.filter(|_| question.step == Step::Announce);
-            return match plan.map(|plan| self.send_to_files(&ToFiles::Offer, Some(&plan))) {
+            let offered = plan.map(|plan| self.send_to_files(&ToFiles::Offer, Some(&plan)));
+            self.send_partition();
+            return match offered {
                 Some(Err(why)) => self.refuse(Asked::Question(question), FileRefused::Wrong(why)),
                 _ => self.answer_file(&question, hash, false),
             };
@@ -342,7 +343,7 @@ impl Pid1 {
     ) -> Result<(), (kodo_node::Unfit, Box<Staged>)> {
         if staged.active.file == self.reload.active.file {
             // Only the service files differ, which do not concern the node.
-            self.activate(staged);
+            self.activate_alone(staged);
             return Ok(());
         }
         let before = self.reload.staged.replace(staged);
@@ -397,7 +398,7 @@ impl Pid1 {
                     // new.
                     Some(staged) if hash == self.reload.active.file => {
                         self.reload.staged = None;
-                        self.activate(staged);
+                        self.activate_alone(staged);
                     }
                     offered => self.reload.staged = offered,
                 }
@@ -420,11 +421,12 @@ impl Pid1 {
             panic!("a file that nobody kept was adopted: {hash:016x}");
         };
         core::mem::swap(&mut self.plan.duties, &mut staged.duties);
+        self.adopt_versions(&staged.duties);
         let Duties {
-            services,
+            services: _,
             admin: _,
             settings,
-            probe,
+            probe: _,
             fences,
             sysctls,
             vips: _,
@@ -433,9 +435,6 @@ impl Pid1 {
             secrets: _,
             balancers: _,
         } = &self.plan.duties;
-        // If the helper takes no requests it is stuck, and its overdue answers show that.
-        let _ = self.processes.send_services(services);
-        self.processes.try_send(Process::Probe, &ToProbe::Setup(probe.clone()));
         self.processes
             .try_send(Process::Net, &kodo_processes::net::ToNet::Sysctls(sysctls.clone()));
         // The net helper reports again what it still cannot set.
@@ -467,10 +466,19 @@ impl Pid1 {
         self.activate(staged);
     }
 
+    /// Activates an update whose cluster file is active already.
+    fn activate_alone(&mut self, mut staged: Staged) {
+        core::mem::swap(&mut self.plan.duties.services, &mut staged.duties.services);
+        core::mem::swap(&mut self.plan.duties.probe, &mut staged.duties.probe);
+        self.adopt_versions(&staged.duties);
+        self.activate(staged);
+    }
+
     /// Activates the rest of an update, which needs no agreement between nodes.
     fn activate(&mut self, staged: Staged) {
         let reload = &mut self.reload;
-        let Active { file, number, files, .. } = staged.active;
+        let Active { file, number, files, roots, .. } = staged.active;
+        reload.active.roots = roots;
         (reload.active.file, reload.active.number) = (file, number);
         // New digests are reported when the files are installed.
         reload.active.files.retain(|service, _| files.contains_key(service));

@@ -224,6 +224,8 @@ pub struct Active {
     pub files: BTreeMap<String, u64>,
     /// Whether the configuration is installed and stored.
     pub applied: kodo_api::Applied,
+    /// For each service, the version of its root.
+    pub roots: BTreeMap<String, kodo_api::ServiceRoot>,
 }
 
 /// The state of the balancers on this node.
@@ -291,6 +293,7 @@ impl From<Active> for kodo_api::Active {
             number: active.number,
             files: active.files.into_iter().map(hashed).collect(),
             applied: Some(active.applied),
+            roots: Some(active.roots),
         }
     }
 }

@@ -4,9 +4,12 @@ use std::time::Duration;
 
 use kodo_api::Applied;
 use kodo_node::fact::Class;
-use kodo_node::io::{Exit, ProbeError, ServiceId, Token};
+use kodo_node::io::{Exit, ProbeError, ServiceConfig, ServiceId, Token};
 use kodo_settings::image::Digests;
 use serde::{Deserialize, Serialize};
+
+use crate::probe::Target;
+use crate::svc::ServiceSetup;
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ToFiles {
@@ -26,6 +29,8 @@ pub enum ToFiles {
     Transfer(Token),
     /// The next step or the result of the trial with this number.
     Verdict(u64, Verdict),
+    /// No restart is under way, and the services use only the roots with these paths.
+    Settled(Vec<String>),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -42,6 +47,10 @@ pub enum Verdict {
     /// This route of a proxy has lost its last server.
     Unserved(String),
     SignalIgnored,
+    /// Another restart is under way: ask again.
+    Busy,
+    /// Why a new version was refused.
+    Refused(String),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -53,6 +62,10 @@ pub enum FromFiles {
     Try(ServiceId, u64, Duration),
     /// Whether the files of the trial with this number are installed. If not, it has ended.
     Installed(u64, bool),
+    /// Begin a trial with this number, of the attached list of [`Version`]s of one group.
+    TryVersions(u64),
+    /// Return to the versions of the active update. Answered by `Settled`.
+    EndTrials,
     /// Sent whenever its content changes.
     Report(Report),
     Log(Class, String),
@@ -70,3 +83,13 @@ pub struct Report {
 
 /// Time for the disk to read or write one piece: the kernel's timeout of a SCSI command.
 pub const DISK_TIMEOUT: Duration = Duration::from_secs(30);
+
+/// How a service is started and checked. It restarts if the directory of its root changes.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Version {
+    pub id: ServiceId,
+    pub setup: ServiceSetup,
+    pub probe: Target,
+    /// Its timeouts, unless they are those of the active cluster file.
+    pub config: Option<ServiceConfig>,
+}

@@ -1,4 +1,4 @@
-//! Messages from the notify process to PID 1.
+//! Messages of the notify process.
 
 pub use kodo_node::fact::{Class, Level};
 use serde::{Deserialize, Serialize};
@@ -27,4 +27,14 @@ pub enum Outcome {
     Retried,
     /// It has failed for good.
     Lost,
+}
+
+/// From the svc helper: a part of a service's request log.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Requests {
+    pub service: String,
+    /// One line for each request.
+    pub text: String,
+    /// Lines that the helper has dropped since the last part.
+    pub lost: u64,
 }

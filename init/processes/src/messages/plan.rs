@@ -13,6 +13,7 @@ use crate::admin_setup::AdminConfig;
 use crate::balancer::BalancerSetup;
 use crate::dev::{self, LineSetup};
 use crate::fence::FencedNode;
+use crate::files::Version;
 use crate::net::{PortSetup, Prefixed, WireSetup};
 use crate::probe::ProbeConfig;
 use crate::svc::ServiceSetup;
@@ -75,6 +76,12 @@ impl Duties {
     /// Whether this node has a BMC configured through which it can fence another node.
     pub fn can_fence(&self) -> bool {
         self.fences.iter().any(|node| !node.devices.is_empty())
+    }
+
+    /// The same with its health check.
+    pub fn version(&self, id: ServiceId) -> Option<Version> {
+        let probe = self.probe.services.get(usize::from(id.0))?.clone()?;
+        Some(Version { id, setup: self.service(id)?.clone(), probe, config: None })
     }
 
     /// The settings of a service. `None` if this node has none for it.

@@ -20,6 +20,8 @@ pub enum ToSvc {
     Presence(ServiceId, Presence),
     /// Why a service does not run, or `None`. Answered by a `Fault` that also has its last output.
     Explain(ServiceId, Option<String>),
+    /// Why a service has failed the trial with this number. Answered by `Quoted`.
+    Quote(ServiceId, u64, String),
     /// Act on a service. Answered when that is done: when its program runs or reports that it is
     /// ready, when no process can run again after a kill, and when the hook or the agent's action that
     /// changes its role has ended.
@@ -114,6 +116,15 @@ pub struct ServiceSetup {
     /// Whether it reports by itself when it is ready. Its start ends only then.
     pub notifies: bool,
     pub jobs: Vec<Job>,
+    /// The descriptor to which it writes a line for each request.
+    pub request_log: Option<i32>,
+}
+
+impl ServiceSetup {
+    /// The directory of its root. Each version has its own.
+    pub fn directory(&self) -> Option<&str> {
+        self.root.as_ref().map(|root| root.directory.as_str())
+    }
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -152,6 +163,8 @@ pub enum FromSvc {
     Exited(ServiceId, Exit),
     ChildEnded(Process, String),
     RunEnded(ServiceId),
+    /// To `Quote`: the reason, with the service's last output.
+    Quoted(u64, String),
     /// The last distinct lines of all services, for the reason of a rollback. Precedes `Exited`.
     LastOutput(Vec<String>),
     Log(Class, String),

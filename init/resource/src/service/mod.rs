@@ -201,6 +201,21 @@ impl Supervisor {
         }
     }
 
+    /// Changes the configuration of one service.
+    ///
+    /// # Panics
+    /// As [`Supervisor::new`].
+    pub fn configure(&mut self, now: Now, service: ServiceIndex, config: &ServiceConfig) {
+        config.assert_sane();
+        self.with(service, |service| service.adopt(now, config.clone()));
+    }
+
+    /// The configuration of a service.
+    #[must_use]
+    pub fn config(&self, service: ServiceIndex) -> &ServiceConfig {
+        self.services[usize::from(service.0)].config()
+    }
+
     /// Starts a service. [`Cause::Commanded`] contains the `reason_code`.
     pub fn start(&mut self, now: Now, service: ServiceIndex, reason_code: u8) {
         self.with(service, |service| service.start(now, reason_code));

@@ -1,53 +1,154 @@
 //! Translates an update into the files helper's tasks for each service.
 
-use kodo_config::Takes;
-use kodo_config::cluster::{ProbeKind, Service};
-use kodo_config::files::Digests;
-use kodo_config::{Change, Cluster};
+use kodo_config::cluster::{Member, ProbeKind, Service};
+use kodo_config::files::{Digests, Listing};
+use kodo_config::{Change, Cluster, Place, Takes};
+use kodo_node::config::Target;
 use kodo_node::io::ServiceId;
 use kodo_processes::plan::Duties;
 use kodo_processes::svc::ServiceSetup;
 use kodo_sealed::manifest::AnyUpdate;
 
+use super::Known;
+use super::versions::Versions;
 use crate::helpers::files::plan::Delivery;
 use crate::setup::Starts;
 
-/// One delivery for each service of the new file that has `files` or a check command.
-pub(super) fn of(
-    cluster: &Cluster,
-    update: &AnyUpdate,
-    changes: &[Change],
-    duties: &Duties,
-    starts: &Starts,
-) -> Result<Vec<Delivery>, String> {
-    let mut all = Vec::new();
-    for (id, setup) in (0..).zip(&duties.services) {
-        let Some(setup) = setup else { continue };
-        let mut services = cluster
-            .services
-            .iter()
-            .filter(|service| service.files.is_some() || service.has_check());
-        let Some(service) = services.find(|service| service.name == setup.name) else { continue };
-        let redefines = |Change { place, takes, .. }: &Change| {
-            let key = place.keys.first().map(String::as_str);
-            place.table == "service"
-                && place.name == service.name
-                && (matches!(key, None | Some("probe" | "reload_signal"))
-                    || *takes != Takes::Nothing)
-        };
-        let at = service.kind.root().and_then(|root| root.files_at.as_deref()).unwrap_or_default();
-        all.push(Delivery {
-            service: service.name.clone(),
-            id: ServiceId(id),
-            at: at.trim_matches('/').to_owned(),
-            listing: service.files.as_ref().and_then(|_| update.listing(&service.name)),
-            check: check(service, setup, starts)?,
-            probe_period: (!changes.iter().any(redefines)
-                && service.probe.kind != ProbeKind::Process)
-                .then_some(service.probe.interval + service.probe.timeout),
-        });
+/// What the reader has made of an update.
+pub(super) struct Next<'a> {
+    pub(super) known: &'a Known,
+    /// The cluster file of the image.
+    pub(super) booted: &'a Cluster,
+    pub(super) cluster: &'a Cluster,
+    pub(super) update: &'a AnyUpdate,
+    pub(super) changes: &'a [Change],
+    pub(super) config: &'a kodo_node::Config,
+    pub(super) duties: &'a Duties,
+    pub(super) starts: &'a Starts,
+    pub(super) versions: &'a Versions,
+}
+
+impl Next<'_> {
+    /// One delivery for each service that has something to install or to try.
+    pub(super) fn deliveries(&self) -> Result<Vec<Delivery>, String> {
+        let mut all = Vec::new();
+        for id in (0..).map(ServiceId).take(self.duties.services.len()) {
+            let Some(mut version) = self.duties.version(id) else { continue };
+            let name = &version.setup.name.clone();
+            let Some(position) =
+                self.cluster.services.iter().position(|service| service.name == *name)
+            else {
+                continue;
+            };
+            let service = &self.cluster.services[position];
+            let [previous, directory] = self.directories(name);
+            let has_key = |wanted: Option<&str>| {
+                self.changes_of(name)
+                    .any(|change| change.place.keys.first().map(String::as_str) == wanted)
+            };
+            let is_new_version = directory != previous || has_key(Some("probe"));
+            let user = |starts: &Starts| {
+                starts.get(name).map(|start| start.identity.as_ref().map(|identity| identity.user))
+            };
+            if version.setup.root.as_ref().is_some_and(|root| root.volume.is_some())
+                && user(self.starts) != user(&self.known.image.starts)
+            {
+                return Err(format!(
+                    "service {name} would run as another user than the owner of its files on the volume: keep the container's USER, or install an image with `kodo update`"
+                ));
+            }
+            let index = self.versions.deployed(name).cloned();
+            let has_own_root = directory != *name || index.is_some();
+            if service.files.is_none()
+                && !service.has_check()
+                && !has_own_root
+                && !is_new_version
+                && !(service.is_deployable() && self.restarts(name))
+            {
+                continue;
+            }
+            let is_redefined = is_new_version
+                || self.restarts(name)
+                || has_key(None)
+                || has_key(Some("reload_signal"));
+            version.config = self.config.supervisor.services.get(usize::from(id.0)).cloned();
+            all.push(Delivery {
+                service: name.clone(),
+                id,
+                group: self
+                    .cluster
+                    .groups
+                    .iter()
+                    .position(|group| group.members.contains(&Member::Service(position))),
+                directory,
+                previous,
+                index,
+                at: files_at(self.cluster, name),
+                image_at: files_at(self.booted, name),
+                listing: service
+                    .files
+                    .as_ref()
+                    .map_or(Some(Listing::default()).filter(|_| service.is_deployable()), |_| {
+                        self.update.listing(name)
+                    }),
+                check: check(service, &version.setup, self.starts)?,
+                probe_period: (!is_redefined && service.probe.kind != ProbeKind::Process)
+                    .then_some(service.probe.interval + service.probe.timeout),
+                version: (is_new_version
+                    && !self.stops_with_group(id)
+                    && service.proxies_of.is_none())
+                .then_some(version),
+            });
+        }
+        Ok(all)
     }
-    Ok(all)
+
+    /// The restarts that no setting of the cluster file explains.
+    pub(super) fn unlisted_changes(&self) -> Vec<Change> {
+        let change = |Service { name, .. }: &Service| {
+            let [previous, directory] = self.directories(name);
+            let is_rebuilt = self.versions.root(name) != self.known.running.versions.root(name);
+            let key = if is_rebuilt { "root file system" } else { "version" };
+            let place = Place { table: "service", name: name.clone(), keys: vec![key.into()] };
+            let takes = if previous == directory { Takes::Nothing } else { Takes::Deploy };
+            let is_added = self.known.running.versions.root(name).is_none();
+            (!is_added && (is_rebuilt || (takes == Takes::Deploy && !self.restarts(name))))
+                .then_some(Change { place, was: None, becomes: None, takes })
+        };
+        self.cluster.services.iter().filter_map(change).collect()
+    }
+
+    /// Whether its whole group is redefined. Its new version may need that, and so cannot be tried earlier.
+    fn stops_with_group(&self, id: ServiceId) -> bool {
+        let old = &self.known.running.config;
+        let groups =
+            kodo_engine::reload::parting(&old.engine, &self.config.engine).into_iter().flatten();
+        let mut members = groups.flat_map(|group| &old.engine.groups[group.index()].members);
+        members.any(|member| old.resources[member.index()] == Target::Service(id))
+    }
+
+    /// The directory of a service before and after the update.
+    fn directories(&self, service: &str) -> [String; 2] {
+        [&self.known.running.versions, self.versions]
+            .map(|versions| versions.directory(&self.known.image.versions, service))
+    }
+
+    fn changes_of(&self, service: &str) -> impl Iterator<Item = &Change> {
+        self.changes
+            .iter()
+            .filter(move |change| change.place.table == "service" && change.place.name == service)
+    }
+
+    fn restarts(&self, service: &str) -> bool {
+        self.changes_of(service).any(|change| change.takes != Takes::Nothing)
+    }
+}
+
+/// The directory of a service's `files`, relative to its root.
+fn files_at(cluster: &Cluster, name: &str) -> String {
+    let service = cluster.services.iter().find(|service| service.name == name);
+    let at = service.and_then(|service| service.kind.root()?.files_at.as_deref());
+    at.unwrap_or_default().trim_matches('/').to_owned()
 }
 
 /// The check command of a service. A service with a volume has none here, because its files may refer
@@ -61,23 +162,26 @@ fn check(
     let Some(start) = starts.get(&service.name).filter(|_| !has_volume) else { return Ok(None) };
     let Some(launch) = service.check_command(start)? else { return Ok(None) };
     let (program, arguments) = (launch.command, launch.arguments);
-    Ok(Some(ServiceSetup { program, arguments, notifies: false, ..setup.clone() }))
+    Ok(Some(ServiceSetup {
+        program,
+        arguments,
+        notifies: false,
+        request_log: None,
+        ..setup.clone()
+    }))
 }
 
 /// The digests of all services' files after the update, and a line for each that changes.
 pub(super) fn digests(
     cluster: &Cluster,
-    deliveries: &[Delivery],
+    update: &AnyUpdate,
     known: &Digests,
 ) -> Result<(Digests, Vec<String>), String> {
     let (mut digests, mut lines) = (Digests::new(), Vec::new());
     for Service { name, .. } in cluster.services.iter().filter(|service| service.files.is_some()) {
-        let new = deliveries
-            .iter()
-            .find(|delivery| delivery.service == *name)
-            .and_then(|delivery| delivery.listing.as_ref());
+        let new = update.listing(name);
         let old = known.get(name).copied();
-        if let Some(new) = new.filter(|new| Some(new.digest) != old) {
+        if let Some(new) = new.as_ref().filter(|new| Some(new.digest) != old) {
             lines.push(format!("service {name}: files differ ({} in all)", new.entries.len()));
         }
         let digest = new.map(|new| new.digest).or(old).ok_or_else(|| {

@@ -66,6 +66,7 @@ fn running(text: &str, keys: &str) -> Running {
         bundle,
         config: cluster.node("node1").unwrap(),
         starts: crate::setup::Starts::new(),
+        versions: Versions::default(),
         certificates: Default::default(),
     }
 }
@@ -325,7 +326,13 @@ fn planned(before: &str, after: &str) -> Plan {
     let known = node1(node(), node());
     let (bundle, cluster) = gathered(&text(after), "old");
     let listings = [("web".to_owned(), Listing::of(&[]))].into();
-    let manifest = AnyUpdate::Listed(Manifest { number: 1, bundle, key: Key([9; 32]), listings });
+    let manifest = AnyUpdate::Listed(Manifest {
+        roots: Default::default(),
+        number: 1,
+        bundle,
+        key: Key([9; 32]),
+        listings,
+    });
     let sealed = manifest.seal(&cluster.keys[0], &[known.active.file], [1; 12]).unwrap();
     let made = read(&known, sealed, Source::Operator).unwrap();
     let plan: Plan = kodo_channel::decode(&parts_of(&known, &made)[0].1).unwrap();
@@ -353,8 +360,13 @@ fn image_comparison_names_applied_certificates_and_tokens() {
     };
     let sealed = |text: &str, certificate: &str, running: u64| {
         let (bundle, cluster) = gathered(text, "old");
-        let manifest =
-            Manifest { number: 1, bundle, key: Key([7; 32]), listings: listings(certificate) };
+        let manifest = Manifest {
+            roots: Default::default(),
+            number: 1,
+            bundle,
+            key: Key([7; 32]),
+            listings: listings(certificate),
+        };
         AnyUpdate::Listed(manifest).seal(&cluster.keys[0], &[running], [1; 12]).unwrap()
     };
     let file = FILE.replace("port = 80", "port = 80\nfiles = \"site\"");
@@ -380,4 +392,64 @@ fn image_comparison_names_applied_certificates_and_tokens() {
     let (_, changes) =
         replaced::by_image(&known, sealed(&file, "renewed", known.active.file)).unwrap();
     assert_eq!(changes, [""; 0]);
+}
+
+/// A root of the service of this file. `content` tells its versions apart.
+fn root(text: &str, content: &str) -> kodo_sealed::root::Roots {
+    let start =
+        kodo_config::start::Start { entrypoint: vec![format!("/{content}")], ..Default::default() };
+    let root = kodo_sealed::root::Root {
+        settings: gathered(text, "old").1.services[0].root_hash(),
+        source: 0,
+        index: kodo_sealed::root::content("index", content.as_bytes()),
+        start: start.to_bytes(),
+        replaces: None,
+    };
+    [("web".to_owned(), root)].into()
+}
+
+#[test]
+fn deployed_root_stays_until_an_image_brings_another() {
+    let text = &FILE.replace("kind = \"builtin\"", "oci = \"web.tar\"");
+    let image = |content| Running {
+        versions: Versions::new(&gathered(text, "old").1, root(text, content), &Digests::new()),
+        ..running(text, "old")
+    };
+    let key = &gathered(text, "old").1.keys[0];
+    let apply = |running: Running, text: &str, roots| {
+        let known = node1(image("first"), running);
+        let manifest = Manifest {
+            number: 1,
+            bundle: gathered(text, "old").0,
+            key: Key([1; 32]),
+            listings: Default::default(),
+            roots,
+        };
+        read(
+            &known,
+            AnyUpdate::Listed(manifest).seal(key, &[known.active.file], [1; 12]).unwrap(),
+            Source::Operator,
+        )
+    };
+    let program = |made: &Made| made.read.duties.services[0].as_ref().unwrap().program.clone();
+    let refusal = apply(image("first"), &text.replace("web.tar", "other.tar"), Default::default())
+        .unwrap_err();
+    assert!(refusal.to_string().contains("needs another root"));
+    let deployed = apply(image("first"), text, root(text, "second")).unwrap();
+    assert_eq!(
+        deployed.read.changes,
+        ["service web: root file system: changed (the service restarts)"]
+    );
+    // An update without roots, as an older command sends it too.
+    let later =
+        apply(deployed.keeps, &text.replace("port = 80", "pids = 99"), Default::default()).unwrap();
+    assert!(
+        later.services[0].directory == deployed.services[0].directory
+            && later.services[0].version.is_none()
+    );
+    for (booted, expected) in [("first", "/second"), ("third", "/third")] {
+        let known = node1(image(booted), image(booted));
+        let stored = later.update.keep(key, known.active.image, [2; 12]).unwrap();
+        assert_eq!(program(&read(&known, stored, Source::Disk).unwrap()), expected);
+    }
 }

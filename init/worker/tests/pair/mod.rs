@@ -198,12 +198,13 @@ impl World {
             }
             Output::Serial(_, bytes) => send(1 - n, Message::Serial(bytes.to_vec())),
             Output::Act(token, action) => {
-                send(n, Message::Done(token));
                 self.acts.push((n, action.clone()));
                 if let Action::Terminate(service) | Action::Kill(service) = action {
                     send(n, Message::Exited(service));
                     self.ends.push((self.now, n));
                 }
+                // As in the svc helper, a kill is answered after the exit.
+                send(n, Message::Done(token));
             }
             Output::Probe(token, _) => send(n, Message::Probed(token)),
             Output::Persist(serial, table) => {

@@ -3,3 +3,5 @@
 bind: str = "[::]:@PORT@"
 threads: int = 8
 timeout: int = 120
+# With `request_log = true` in the service, kodo uncomments the next line.
+# request_log: accesslog: str = "-"

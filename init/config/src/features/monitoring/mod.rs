@@ -7,6 +7,21 @@ pub(crate) mod reader;
 mod server;
 mod snmp;
 mod syslog;
+
+/// Warns of a request log that no server gets. `place` is that of the first such key.
+pub(crate) fn require_syslog(
+    sink: &mut Sink<'_>,
+    place: Option<core::ops::Range<usize>>,
+    cluster: &Cluster,
+) {
+    let logs = cluster.services.iter().any(|service| service.request_log)
+        || cluster.proxies.iter().any(|proxy| proxy.request_log);
+    if let Some(place) = place.filter(|_| logs && cluster.monitoring.syslog.is_empty()) {
+        sink.warning(place, "no server gets the request log")
+            .because("a node has no log files")
+            .help("add a `[[syslog]]`");
+    }
+}
 #[cfg(test)]
 mod tests;
 pub(crate) mod webhook;

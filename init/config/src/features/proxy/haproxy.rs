@@ -29,6 +29,8 @@ pub const EXPIRES_FIRST: &str = "expires-first.pem";
 pub const NODE_LIMIT: &str = "KODO_MAX_CONNECTIONS";
 /// Reloads that an old worker outlives, before its last connections are closed.
 const RELOADS: u32 = 20;
+/// The descriptor to which HAProxy writes the request log.
+pub const REQUEST_LOG: i32 = 4;
 /// Threads of the service: the master, and 64 for each worker.
 pub const THREADS: u32 = (RELOADS + 3) * 64;
 /// The line of a configuration that identifies all generated files begins with this.
@@ -262,6 +264,13 @@ fn write_frontend(out: &mut String, proxy: &Proxy) {
     let name = &proxy.name;
     // With a log, HAProxy formats a line for each request, even if its level is then dropped.
     line!(out, "frontend {name}\n  no log");
+    if proxy.request_log {
+        let format = if proxy.tcp { "tcplog" } else { "httplog" };
+        line!(
+            out,
+            "  log fd@{REQUEST_LOG} len 2048 format raw local0\n  option {format}\n  no option dontlog-normal"
+        );
+    }
     let tls = match proxy.scheme() {
         "https" => " ssl alpn h2,http/1.1",
         "tls" => " ssl",

@@ -54,6 +54,7 @@ pub(crate) struct Table {
     max_url: Option<u32>,
     max_connections: Option<Spanned<u32>>,
     threads: Option<Spanned<u32>>,
+    request_log: Option<bool>,
     client_timeout: Option<Text<Duration>>,
     remove_headers: Option<Vec<Spanned<String>>>,
     set_headers: Option<Headers>,
@@ -217,6 +218,7 @@ fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Optio
         max_url: raw.max_url,
         max_connections: raw.max_connections.map(Spanned::into_inner),
         threads: raw.threads.map(Spanned::into_inner),
+        request_log: raw.request_log.unwrap_or_default(),
         client_timeout: duration(
             sink,
             raw.client_timeout,

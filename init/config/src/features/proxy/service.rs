@@ -91,6 +91,8 @@ pub(crate) fn add(
             backoff_min: Duration::from_millis(200),
             backoff_max: Duration::from_secs(30),
             jobs: Vec::new(),
+            restart_for_files: false,
+            request_log: false,
             proxies_of: Some(group_name.to_owned()),
             hashed: None,
         };

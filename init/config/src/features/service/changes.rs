@@ -46,34 +46,36 @@ impl Named for Service {
             backoff_min,
             backoff_max,
             jobs,
+            restart_for_files,
+            request_log,
             hashed: _,
             proxies_of: _,
         } = self;
         let (live, restart, images) = (Takes::Nothing, Takes::Restart, Takes::Images);
         let old_root = old.and_then(|old| old.kind.root());
-        let rooted = runs.root().is_some() && old_root.is_some();
-        // Files of a root may contain the port.
-        let port_takes = if rooted { images } else { restart };
+        let deploy = if self.is_deployable() { Takes::Deploy } else { restart };
         // The image has the old files under the service's name.
         let replaced = files.is_some() && old.is_some_and(|old| old.files.is_some());
-        let files_take = if replaced { images } else { port_takes };
+        let files_take = if replaced && !self.is_deployable() { images } else { deploy };
         let files = files.as_ref().map(toml::Spanned::get_ref);
         let mode = if *everywhere { "everywhere" } else { "with-group" };
         let shared = |most: Option<String>| most.unwrap_or_else(|| "shared".to_owned());
         let mut rows = vec![("kind", images, kind(runs).to_string())];
         rows.extend(runs.root().into_iter().flat_map(|new_root| root(new_root, old_root)));
         rows.extend([
-            ("port", port_takes, port.to_string()),
+            ("port", deploy, port.to_string()),
             (
                 "other_ports",
                 if old.is_some_and(|old| old.has_low_port() != self.has_low_port()) {
-                    restart
+                    deploy
                 } else {
                     live
                 },
                 changes::each(other_ports),
             ),
-            ("open_files", restart, or_none(open_files)),
+            ("restart_for_files", deploy, restart_for_files.to_string()),
+            ("request_log", deploy, request_log.to_string()),
+            ("open_files", deploy, or_none(open_files)),
             ("files", files_take, or_none(&files)),
             ("promotable", restart, promotable.to_string()),
             ("mode", restart, mode.to_string()),
@@ -137,7 +139,7 @@ fn probe_rows(probe: &Probe) -> [Row; 6] {
     ]
 }
 
-/// The rows of a root. The parts that the image builder makes need new images; the start does not.
+/// The rows of a root.
 fn root(root: &Root, old: Option<&Root>) -> Vec<Row> {
     let Root {
         origin,
@@ -161,7 +163,7 @@ fn root(root: &Root, old: Option<&Root>) -> Vec<Row> {
         lacks_secrets: _,
         layout: Layout { whole_packages, places, persistent, writable_size },
     } = root;
-    let (restart, images) = (Takes::Restart, Takes::Images);
+    let (deploy, images) = (Takes::Deploy, Takes::Images);
     let origin = match origin.get_ref() {
         Origin::Program(path) => format!("the program {path}"),
         Origin::Debian(packages) => format!("Debian's {}", packages.join(", ")),
@@ -179,40 +181,41 @@ fn root(root: &Root, old: Option<&Root>) -> Vec<Row> {
     });
     // Only the image contains the compiled profile.
     let (filter_takes, filter) = match seccomp {
-        Seccomp::Common => (restart, "common".to_owned()),
-        Seccomp::None => (restart, "none".to_owned()),
+        Seccomp::Common => (deploy, "common".to_owned()),
+        Seccomp::None => (deploy, "none".to_owned()),
         Seccomp::Profile(path) => (images, format!("the profile {}", path.get_ref())),
     };
     let ready = if *notifies { "notify" } else { "probe" };
     let parameters = variables(&told(root), old.map(told).as_ref());
     let environment = variables(environment, old.map(|old| &old.environment));
     vec![
-        ("origin", images, origin),
-        ("recipe", images, or_none(&recipe)),
-        ("keep", images, each(keep)),
-        ("links", images, each(links)),
-        ("ocf", images, or_none(&runs)),
-        ("parameters", restart, parameters),
-        ("files_at", images, or_none(files_at)),
-        ("writable", images, each(writable)),
-        ("writable_size", restart, or_none(&writable_size.map(size::show))),
-        ("whole_packages", images, each(whole_packages)),
+        ("origin", deploy, origin),
+        ("recipe", deploy, or_none(&recipe)),
+        ("keep", deploy, each(keep)),
+        ("links", deploy, each(links)),
+        ("ocf", deploy, or_none(&runs)),
+        ("parameters", deploy, parameters),
+        ("files_at", deploy, or_none(files_at)),
+        ("writable", deploy, each(writable)),
+        ("writable_size", deploy, or_none(&writable_size.map(size::show))),
+        ("whole_packages", deploy, each(whole_packages)),
         (
             "places of files",
-            images,
+            deploy,
             each(places.iter().map(|(at, source)| format!("{at} from {source}"))),
         ),
-        ("persistent", images, each(persistent.iter().map(|(from, to)| format!("{from} in {to}")))),
+        ("persistent", deploy, each(persistent.iter().map(|(from, to)| format!("{from} in {to}")))),
+        // The volume helper learns the owners of directories at boot.
         ("user", images, or_none(&user)),
         ("seccomp", filter_takes, filter),
-        ("command", restart, or_none(command)),
-        ("arguments", restart, or_none(&arguments.as_ref().map(each))),
+        ("command", deploy, or_none(command)),
+        ("arguments", deploy, or_none(&arguments.as_ref().map(each))),
         ("check_arguments", Takes::Nothing, or_none(&check_arguments.as_ref().map(each))),
-        ("before_start", restart, each(before_start)),
-        ("before_stop", restart, each(before_stop)),
-        ("ready", restart, ready.to_string()),
-        ("environment", restart, environment),
-        ("directory", restart, or_none(directory)),
+        ("before_start", deploy, each(before_start)),
+        ("before_stop", deploy, each(before_stop)),
+        ("ready", deploy, ready.to_string()),
+        ("environment", deploy, environment),
+        ("directory", deploy, or_none(directory)),
     ]
 }
 
@@ -238,7 +241,7 @@ mod tests {
         cluster.services[0].clone()
     }
 
-    /// The engine restarts a service if its hash changes. The list of changes must say the same.
+    /// A node restarts a service if its hash changes. The list of changes must say the same.
     #[test]
     fn what_costs_a_restart_changes_the_hash_of_the_definition() {
         let root = "debian = [\"a1\"]\ncommand = \"/bin/a\"";
@@ -248,6 +251,9 @@ mod tests {
             ("environment = { A = \"1\" }", true),
             ("directory = \"/tmp\"", true),
             ("writable = [\"/tmp\"]", true),
+            ("request_log = true", true),
+            ("restart_for_files = true", true),
+            ("port = 81", true),
             ("user = 33", true),
             ("writable_size = \"1G\"", true),
             ("whole_packages = [\"a1\"]", true),
@@ -276,7 +282,8 @@ mod tests {
             let mut differ = rows.filter(|((.., was), (.., becomes))| was != becomes);
             let told = differ.any(|(_, (_, takes, _))| takes > Takes::Nothing);
             assert_eq!(told, restarts, "{word}");
-            assert_eq!(old.spec_hash() != new.spec_hash(), restarts, "{word}");
+            assert_eq!(old.spec_hash(), new.spec_hash(), "its group goes on: {word}");
+            assert_eq!(old.start_hash() != new.start_hash(), restarts, "{word}");
         }
     }
 }

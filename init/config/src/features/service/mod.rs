@@ -58,6 +58,8 @@ pub(crate) struct Table {
     recipe: Option<Spanned<String>>,
     files: Option<Spanned<files::Files>>,
     environment_file: Option<Spanned<String>>,
+    restart_for_files: Option<Spanned<bool>>,
+    request_log: Option<Spanned<bool>>,
     promotable: Option<Spanned<bool>>,
     mode: Option<Text<Mode>>,
     start_timeout: Option<Text<Duration>>,
@@ -164,7 +166,11 @@ fn service(
     let worker = builtin.take_if(|kind| *kind.get_ref() == Kind::Worker);
     let (files, places) = raw.files.map(|files| files::read(sink, files)).unzip();
     own.layout.places = places.unwrap_or_default();
+    let [restart_for_files, request_log] = [raw.restart_for_files, raw.request_log]
+        .map(|key| key.filter(|key| *key.get_ref()).map(|key| key.span()));
     let of_roots = [
+        ("restart_for_files", restart_for_files.clone()),
+        ("request_log", request_log.clone()),
         ("kind = \"worker\"", worker.as_ref().map(Spanned::span)),
         ("environment_file", raw.environment_file.as_ref().map(Spanned::span)),
         ("[[service.job]]", jobs.first().map(|job| job.span.clone())),
@@ -279,6 +285,8 @@ fn service(
         backoff_min: delays?.0,
         backoff_max: delays?.1,
         jobs,
+        restart_for_files: restart_for_files.is_some(),
+        request_log: request_log.is_some(),
         hashed: None,
         proxies_of: None,
     };

@@ -98,7 +98,8 @@ impl Profile {
 
 impl Timing {
     /// The longest stall that an active node always survives, in whole milliseconds.
-    pub(crate) fn survived_stall(&self) -> Duration {
+    #[must_use]
+    pub fn survived_stall(&self) -> Duration {
         floor_ms(survived_stall(self.lease, self.keepalive))
     }
 

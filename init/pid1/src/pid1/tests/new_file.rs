@@ -189,6 +189,7 @@ fn new_pages_alone_are_served_at_once() {
     send_message(&files, &FromFiles::Try(ServiceId(0), 7, Duration::from_secs(60))).unwrap();
     bench.turn();
     assert!(matches!(next(&files), Some((ToFiles::Partition(None), None))));
+    assert!(matches!(next(&files), Some((ToFiles::Settled(_), None))));
     bench.pid1.drive_reloads(bench.pid1.reload.files.deadline());
     assert!(matches!(
         next(&files),

@@ -45,13 +45,13 @@ pub(crate) fn pages(bytes: u64) -> u64 {
     bytes.div_ceil(PAGE as u64)
 }
 
-/// The most pages that a record can have on this partition.
-pub(crate) fn capacity(disk: &Disk) -> Result<u32> {
-    Ok((end(disk)?.saturating_sub(LARGE) / 2).max(SMALL))
+/// The most pages that a record can have on a partition of so many bytes.
+pub(crate) fn capacity(size: u64) -> u32 {
+    (end(size).saturating_sub(LARGE) / 2).max(SMALL)
 }
 
-fn end(disk: &Disk) -> Result<u32> {
-    Ok(u32::try_from(disk.size()? / PAGE as u64).unwrap_or(u32::MAX))
+fn end(size: u64) -> u32 {
+    u32::try_from(size / PAGE as u64).unwrap_or(u32::MAX)
 }
 
 impl Record {
@@ -121,7 +121,9 @@ impl Record {
         };
         let start = match most <= SMALL {
             true => Some(HEADERS[header] + 1),
-            false => [LARGE, end(disk)?.saturating_sub(most).max(LARGE)].into_iter().find(is_free),
+            false => {
+                [LARGE, end(disk.size()?).saturating_sub(most).max(LARGE)].into_iter().find(is_free)
+            }
         };
         let start = start.ok_or(ErrorKind::StorageFull)?;
         disk.write(HEADERS[header], &Page::new())?;
@@ -209,7 +211,7 @@ pub(crate) mod tests {
     fn interrupted_write_keeps_the_previous_record() {
         let directory = tempfile::tempdir().unwrap();
         let Some(disk) = partition(&directory.path().join("state"), 6) else { return };
-        assert_eq!((Record::newest(&disk).unwrap(), capacity(&disk).unwrap()), (None, 640));
+        assert_eq!((Record::newest(&disk).unwrap(), capacity(disk.size().unwrap())), (None, 640));
         let large = |byte| vec![vec![byte; PAGE + 1], vec![byte; 1 << 20], vec![byte; 1 << 20]];
         let records = [
             vec![vec![1; 9]],

@@ -104,15 +104,17 @@ fn keep(
     files: Vec<Range>,
     read: impl Fn(&[Range]) -> Result<Vec<u8>>,
 ) -> Result<()> {
-    let pieces: Vec<Vec<Range>> = transfer::pieces(files).collect();
-    let bytes = |piece: &Vec<Range>| piece.iter().map(|range| range.length + OVERHEAD).sum::<u64>();
-    let content: u64 = pieces.iter().map(|piece| record::pages(bytes(piece) + OVERHEAD)).sum();
-    let capacity = record::capacity(disk)?;
+    let (needed, capacity) = (pages(plan, &files), record::capacity(disk.size()?));
     let fits = |pages: u64| u32::try_from(pages).ok().filter(|pages| *pages <= capacity);
     let pages = |sealed: &[u8]| record::pages(sealed.len() as u64);
-    let needed = pages(&plan.sealed) + content;
+
     if let Some(most) = fits(needed) {
-        return Record::write(disk, most, &plan.sealed, pieces.iter().map(|piece| read(piece)));
+        return Record::write(
+            disk,
+            most,
+            &plan.sealed,
+            transfer::pieces(files).map(|piece| read(&piece)),
+        );
     }
     // The cluster file is kept in any case: a revoked token must stay revoked. With the listings,
     // the node also knows after a boot that it lacks files.
@@ -127,4 +129,16 @@ fn keep(
         kilobytes(needed),
         kilobytes(capacity.into()),
     )))
+}
+
+/// The most pages that an update with these files takes.
+pub(super) fn pages(plan: &Plan, files: &[Range]) -> u64 {
+    let bytes = |piece: Vec<Range>| {
+        piece.iter().map(|range| range.length + OVERHEAD).sum::<u64>() + OVERHEAD
+    };
+    transfer::pieces(files.iter().copied())
+        .map(bytes)
+        .chain([plan.sealed.len() as u64])
+        .map(record::pages)
+        .sum()
 }

@@ -1,4 +1,4 @@
-//! The files helper: receives, tries, installs and stores the files of services.
+//! The files helper: receives, tries, installs and stores the roots and files of services.
 //!
 //! It starts with the first update that needs it. The reader has authenticated and parsed each
 //! update; of outside input, this process only opens messages that are sealed with an update's key.
@@ -8,11 +8,15 @@ mod keeper;
 mod offer;
 mod partition;
 pub(crate) mod plan;
+mod room;
+mod root;
 mod site;
 mod store;
+mod update;
+mod versions;
 
 use std::collections::BTreeMap;
-use std::fs::{self, File};
+use std::fs::File;
 use std::io::{Error, ErrorKind};
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::fs::FileExt as _;
@@ -30,23 +34,20 @@ use kodo_node::fact::Class;
 use kodo_processes::files::{DISK_TIMEOUT, FromFiles, Report, ToFiles};
 use kodo_processes::svc::ServiceSetup;
 use kodo_sealed::transfer::{self, Extent, Message};
-use kodo_sys::beneath::Beneath;
-use kodo_sys::disk::{Disk, PAGE};
+use kodo_sys::disk::Disk;
 use kodo_sys::seqpacket::Channel;
 use kodo_sys::{Result, clock};
 
 use self::keeper::Keeper;
 use self::offer::Offer;
 use self::site::Site;
-use self::store::{Store, Wanted};
+use self::store::Store;
+use self::update::Update;
 use super::svc;
-use crate::helpers::files::plan::{Delivery, Plan};
+use crate::helpers::files::plan::Plan;
 
 /// Size limit of a [`Plan`]: an update, sealed and in clear, with room to spare.
 const PLAN: usize = 4 * kodo_sealed::LARGEST;
-/// Bytes of memory that new files must leave to the services and the node. On a small node it is
-/// half of the available memory.
-const RESERVE: u64 = 24 << 20;
 /// Interval at which deadlines are checked, and progress is reported.
 const TICK: Duration = Duration::from_millis(500);
 
@@ -56,20 +57,28 @@ pub(crate) struct Host {
     roots: PathBuf,
     /// The listings of the image.
     listings: PathBuf,
+    /// The indexes of its roots.
+    indexes: PathBuf,
     /// A directory of its own, in the same file system as `roots`.
     work: PathBuf,
     devices: PathBuf,
+    /// The block devices in sysfs.
+    blocks: PathBuf,
     open: fn(&Path) -> Result<Disk>,
     disk_timeout: Duration,
     check: fn(ServiceSetup) -> std::result::Result<(), String>,
 }
 
 pub(crate) fn run(pid1: Link) -> Result<()> {
+    // Without it, a root with very many files is refused.
+    let _ = kodo_sys::mount::allow_many_links();
     let host = Host {
         roots: "/srv".into(),
         listings: DIRECTORY.into(),
         work: "/var/lib/kodo".into(),
         devices: "/dev".into(),
+        blocks: "/sys/class/block".into(),
+        indexes: kodo_sealed::root::DIRECTORY.into(),
         open: Disk::open,
         disk_timeout: DISK_TIMEOUT,
         check: svc::check::run,
@@ -90,17 +99,13 @@ enum Event {
     Kept(u64, Result<()>),
 }
 
-struct Update {
-    plan: Arc<Plan>,
-    wanted: Wanted,
-}
-
 struct Helper {
     pid1: Link,
     host: Host,
     events: SyncSender<Event>,
     store: Store,
     keeper: Keeper,
+    /// By the names of their roots' directories.
     sites: BTreeMap<String, Site>,
     offer: Option<Offer>,
     active: Option<Update>,
@@ -187,8 +192,10 @@ impl Helper {
             }
             Event::Content(extents) => {
                 self.disk_answered(size(&extents));
-                if let Some(Err(error)) =
-                    self.active.as_ref().map(|active| active.receive(&mut self.store, &extents))
+                if let Some(Err(error)) = self
+                    .active
+                    .as_mut()
+                    .map(|active| active.receive(&self.host, &mut self.store, &extents))
                 {
                     self.install_failed(error.to_string());
                 }
@@ -225,13 +232,7 @@ impl Helper {
                     self.roll_back(&previous.update.plan.services);
                 }
                 let (update, opened) = self.open(memory)?;
-                self.offer = Some(Offer::new(update, None));
-                self.collect_garbage();
-                let room = |offer: &Offer| opened.and_then(|()| self.check_memory(&offer.update));
-                let refusal = self.offer.as_ref().map(room).and_then(Result::err);
-                if let Some(offer) = &mut self.offer {
-                    offer.refusal = refusal.map(|error| error.to_string());
-                }
+                self.offer = Some(Offer::new(update, opened.err().map(|error| error.to_string())));
             }
             ToFiles::Activate { serial, stored_on } => {
                 let (update, opened) = self.open(memory)?;
@@ -248,9 +249,7 @@ impl Helper {
                     self.load(device, &update.plan);
                 }
                 self.active = Some(update);
-                self.collect_garbage();
-                let room = |update: &Update| opened.and_then(|()| self.check_memory(update));
-                if let Some(Err(error)) = self.active.as_ref().map(room) {
+                if let Err(error) = opened {
                     self.install_failed(error.to_string());
                 }
             }
@@ -266,6 +265,12 @@ impl Helper {
                 self.advance()?;
                 self.pid1.send(&FromFiles::Done(token, result))?;
             }
+            ToFiles::Settled(used) => {
+                if let Err(error) = self.remove_versions(&used) {
+                    self.log(Class::WARN, format!("removing an unused root: {error}"));
+                }
+                self.collect_garbage();
+            }
             ToFiles::Verdict(number, verdict) => self.follow(number, verdict)?,
         }
         Ok(())
@@ -275,50 +280,22 @@ impl Helper {
     fn open(&mut self, memory: Option<OwnedFd>) -> Result<(Update, Result<()>)> {
         let mut plan: Plan =
             kodo_channel::decode(&content(memory.ok_or(ErrorKind::InvalidInput)?, PLAN)?)?;
-        let opened = plan.services.iter().try_for_each(|delivery| self.open_site(delivery));
+        let opened = plan.services.iter().try_for_each(|delivery| {
+            if !self.sites.contains_key(&delivery.service) {
+                let site = Site::of_image(&self.host, delivery, &mut self.store)?;
+                self.sites.insert(delivery.service.clone(), site);
+            }
+            Ok(())
+        });
         let inline = core::mem::take(&mut plan.inline);
         let put =
             |file: &kodo_config::files::File| self.store.put(&Entry::of(file), 0, &file.content);
         let opened = opened.and_then(|()| inline.iter().try_for_each(put));
-        let entries = plan
-            .services
-            .iter()
-            .flat_map(|service| &service.listing)
-            .flat_map(|listing| &listing.entries);
-        let wanted = entries.map(|entry| (entry.id, entry.clone())).collect();
-        Ok((Update { plan: Arc::new(plan), wanted }, opened))
-    }
-
-    /// Creates the [`Site`] of a service from the image's files, unless the helper has one already.
-    fn open_site(&mut self, delivery @ Delivery { service, .. }: &Delivery) -> Result<()> {
-        if !self.sites.contains_key(service) {
-            let image = fs::read(self.host.listings.join(service)).ok();
-            let image = image.and_then(|bytes| Listing::from_bytes(&bytes)).unwrap_or_default();
-            let root = self.host.roots.join(service);
-            let site = Site::open(root, &self.host.work, delivery, image, &mut self.store)?;
-            self.sites.insert(service.clone(), site);
-        }
-        Ok(())
-    }
-
-    /// Fails if the missing content of an update does not fit into memory.
-    fn check_memory(&self, update: &Update) -> Result<()> {
-        let missing = self.store.missing(&update.wanted);
-        let needed: u64 = missing.map(|range| range.length.next_multiple_of(PAGE as u64)).sum();
-        let available = available_memory()?;
-        let free = available - RESERVE.min(available / 2);
-        let free = Beneath::open(self.store.directory())?
-            .free()?
-            .map_or(free, |available| available.min(free));
-        match needed <= free {
-            true => Ok(()),
-            false => Err(Error::other(format!(
-                "the new files need {} MB of memory, and {} MB are free for files; add memory, or \
-                 remove old files with an earlier `kodo apply`",
-                needed.div_ceil(1 << 20),
-                free >> 20
-            ))),
-        }
+        let sites = plan.services.iter().filter_map(|service| self.sites.get(&service.service));
+        let in_image = sites.flat_map(|site| &site.image.entries).map(|entry| entry.id).collect();
+        let mut update = Update::new(plan, in_image);
+        let opened = opened.and_then(|()| update.read_indexes(&self.host, &mut self.store));
+        Ok((update, opened))
     }
 
     /// Answers a sealed message in the same memory.
@@ -330,11 +307,10 @@ impl Helper {
         let offered = self.offer.as_mut().and_then(|offer| {
             let message = Message::open(sealed.clone(), &offer.update.plan.key)?;
             offer.asked_at = clock::boottime();
-            Some((message, &offer.update, offer.refusal.clone()))
+            Some((message, &mut offer.update, offer.refusal.clone()))
         });
         let is_offer = offered.is_some();
-        let active = || {
-            let update = self.active.as_ref()?;
+        let active = self.active.as_mut().filter(|_| !is_offer).and_then(|update| {
             // The admin process of this node has no key to seal its question.
             let message = if sealed.is_empty() {
                 Message::Ask
@@ -342,8 +318,8 @@ impl Helper {
                 Message::open(sealed, &update.plan.key)?
             };
             Some((message, update, None))
-        };
-        let (message, update, refusal) = offered.or_else(active).ok_or_else(unknown)?;
+        });
+        let (message, update, refusal) = offered.or(active).ok_or_else(unknown)?;
         let key = update.plan.key.clone();
         let answer = match (message, refusal) {
             (Message::Cancel, _) if is_offer => {
@@ -353,7 +329,7 @@ impl Helper {
             (_, Some(why)) => return Err(Error::other(why)),
             (Message::Ask, _) => update.next_wanted(&self.store),
             (Message::Content(extents), _) => {
-                update.receive(&mut self.store, &extents)?;
+                update.receive(&self.host, &mut self.store, &extents)?;
                 self.progress += if is_offer { 0 } else { size(&extents) };
                 update.next_wanted(&self.store)
             }
@@ -370,6 +346,9 @@ impl Helper {
             (Message::Try(service), _) if is_offer => Message::Trial(self.try_service(&service)?),
             _ => return Err(unknown()),
         };
+        if is_offer {
+            self.prepare_offer()?;
+        }
         let memory = File::from(memory);
         memory.set_len(0)?;
         memory.write_all_at(&seal(&answer, &key)?, 0)
@@ -377,12 +356,19 @@ impl Helper {
 
     /// Installs and stores the active update as far as possible, and reports changes.
     fn advance(&mut self) -> Result<()> {
+        if self.active.as_mut().is_some_and(|active| core::mem::take(&mut active.has_grown)) {
+            self.collect_garbage();
+            if let Some(Err(error)) = self.active.as_ref().map(|active| self.check_memory(active)) {
+                self.install_failed(error.to_string());
+            }
+        }
         if let Some(active) = self.active.as_ref().filter(|_| !self.loading) {
             let plan = Arc::clone(&active.plan);
             if matches!(self.applied.install, Install::Working | Install::Missing) {
-                match self.store.missing(&active.wanted).count() {
-                    0 => self.commit(&plan),
-                    _ => (self.applied.install, self.written) = (Install::Missing, false),
+                let is_complete = self.store.missing(&active.wanted).next().is_none();
+                match is_complete {
+                    true => self.commit(&plan),
+                    false => (self.applied.install, self.written) = (Install::Missing, false),
                 }
             }
             self.keep(&plan);
@@ -392,7 +378,8 @@ impl Helper {
             (self.applied.progress, self.progress_reported_at) = (self.progress, now);
         }
         let services = self.active.iter().flat_map(|active| &active.plan.services);
-        let sites = services.filter_map(|service| self.sites.get_key_value(&service.service));
+        let sites = services
+            .filter_map(|service| Some((&service.service, self.sites.get(&service.directory)?)));
         let installed = sites.filter(|(_, site)| site.active != Listing::default());
         let report = Report {
             serial: self.serial,
@@ -408,13 +395,16 @@ impl Helper {
 
     /// Installs the files of the active update, which are complete.
     fn commit(&mut self, plan: &Plan) {
+        if let Err(error) = self.create_versions(plan) {
+            return self.install_failed(error.to_string());
+        }
         self.applied.install = Install::Done;
         for delivery in &plan.services {
             let (service, Some(listing)) = (&delivery.service, &delivery.listing) else { continue };
-            if let Err(error) = self.install(service, Some(listing)) {
+            if let Err(error) = self.install(&delivery.directory, Some(listing)) {
                 self.install_failed(format!("{service}: {error}"));
             } else if let Some(site) =
-                self.sites.get_mut(service).filter(|site| site.active != *listing)
+                self.sites.get_mut(&delivery.directory).filter(|site| site.active != *listing)
             {
                 site.active = listing.clone();
                 // Without this, a restarted helper installs the former files for a moment.
@@ -432,10 +422,10 @@ impl Helper {
         }
     }
 
-    /// Installs the files of `listing` for a service, or with `None` those of the active update. If
+    /// Installs the files of `listing` in a root, or with `None` those of the active update. If
     /// anything has changed, asks PID 1 to reload the service and returns true.
-    fn install(&mut self, service: &str, listing: Option<&Listing>) -> Result<bool> {
-        let Some(site) = self.sites.get_mut(service) else { return Ok(false) };
+    fn install(&mut self, directory: &str, listing: Option<&Listing>) -> Result<bool> {
+        let Some(site) = self.sites.get_mut(directory) else { return Ok(false) };
         let listing = listing.unwrap_or(&site.active).clone();
         let changed = site.install(&listing, &self.store)?;
         if changed {
@@ -446,6 +436,10 @@ impl Helper {
 
     fn collect_garbage(&mut self) {
         let updates = self.active.iter().chain(self.offer.iter().map(|offer| &offer.update));
+        // An index that is still to come may list any of it.
+        if !updates.clone().all(Update::is_known) {
+            return;
+        }
         let installed =
             self.sites.values().flat_map(|site| &site.active.entries).map(|entry| &entry.id);
         let used =
@@ -466,34 +460,12 @@ impl Helper {
     }
 }
 
-impl Update {
-    fn next_wanted(&self, store: &Store) -> Message {
-        Message::Want(transfer::pieces(store.missing(&self.wanted)).next().unwrap_or_default())
-    }
-
-    /// Stores the extents that belong to this update.
-    fn receive(&self, store: &mut Store, extents: &[Extent]) -> Result<()> {
-        extents.iter().try_for_each(|Extent { id, offset, bytes }| match self.wanted.get(id) {
-            Some(entry) => store.put(entry, *offset, bytes),
-            None => Ok(()),
-        })
-    }
-}
-
 fn size(extents: &[Extent]) -> u64 {
     extents.iter().map(|extent| extent.bytes.len() as u64).sum()
 }
 
 fn seal(message: &Message, key: &Key) -> Result<Vec<u8>> {
     message.seal(key, kodo_sys::machine::random()?).map_err(|_| ErrorKind::FileTooLarge.into())
-}
-
-/// The kernel's estimate of the memory that new processes and files can use, in bytes.
-fn available_memory() -> Result<u64> {
-    let text = fs::read_to_string("/proc/meminfo")?;
-    let line = text.lines().find_map(|line| line.strip_prefix("MemAvailable:"));
-    let kilobytes = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
-    Ok(kilobytes.ok_or(ErrorKind::InvalidData)? << 10)
 }
 
 #[cfg(test)]

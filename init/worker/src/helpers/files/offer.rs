@@ -1,10 +1,12 @@
 //! An update that an operator has announced: receives its content, and tries it service by service.
 //!
 //! A trial runs the check command on a staged root, and then gives the files to the running
-//! service. The node rolls them back by itself if the service fails or the operator disappears.
+//! service, or has PID 1 restart it in its new root. The node rolls back by itself if the service fails or the operator disappears.
 
 use std::collections::BTreeMap;
 use std::io::Error;
+use std::os::fd::AsFd as _;
+use std::sync::Arc;
 use std::time::Duration;
 
 use kodo_node::fact::Class;
@@ -48,6 +50,27 @@ impl Offer {
 }
 
 impl Helper {
+    /// Checks the room for the offer, and creates its roots once it is complete. An error refuses it for good.
+    pub(super) fn prepare_offer(&mut self) -> Result<()> {
+        let has_grown =
+            self.offer.as_mut().is_some_and(|offer| std::mem::take(&mut offer.update.has_grown));
+        if has_grown {
+            self.collect_garbage();
+        }
+        let Some(mut offer) = self.offer.take() else { return Ok(()) };
+        let mut result = Ok(());
+        if has_grown {
+            result =
+                self.check_memory(&offer.update).and_then(|()| self.check_partition(&offer.update));
+        }
+        if result.is_ok() && self.store.missing(&offer.update.wanted).next().is_none() {
+            result = self.create_versions(&offer.update.plan);
+        }
+        offer.refusal = result.as_ref().err().map(Error::to_string);
+        self.offer = Some(offer);
+        result
+    }
+
     /// Starts the trial of a service, unless it has begun. Returns its state.
     pub(super) fn try_service(&mut self, service: &str) -> Result<Trial> {
         let offer =
@@ -78,7 +101,7 @@ impl Helper {
 
     fn start_check(&mut self, delivery: &Delivery) -> Result<()> {
         let (Some(mut setup), Some(site), Some(offer)) =
-            (delivery.check.clone(), self.sites.get(&delivery.service), &self.offer)
+            (delivery.check.clone(), self.sites.get(&delivery.directory), &self.offer)
         else {
             return Ok(());
         };
@@ -115,7 +138,13 @@ impl Helper {
     }
 
     fn start_watch(&mut self, delivery: &Delivery) {
-        let active = self.sites.get(&delivery.service).map(|site| &site.active);
+        if delivery.version.is_some() {
+            return match self.try_versions(delivery.group) {
+                Ok(()) => self.enter(&delivery.service, Phase::Watching(self.trials)),
+                Err(error) => self.fail(&delivery.service, error.to_string()),
+            };
+        }
+        let active = self.sites.get(&delivery.directory).map(|site| &site.active);
         let has_new_files = delivery.listing.as_ref().is_some_and(|new| Some(new) != active);
         let phase = match delivery.probe_period.filter(|_| has_new_files) {
             Some(period) => {
@@ -129,6 +158,23 @@ impl Helper {
             }
         };
         self.enter(&delivery.service, phase);
+    }
+
+    /// Has PID 1 try all new versions of a group, because one may need another.
+    fn try_versions(&mut self, group: Option<usize>) -> Result<()> {
+        let Some(plan) = self.offer.as_ref().map(|offer| Arc::clone(&offer.update.plan)) else {
+            return Ok(());
+        };
+        let mut versions = Vec::new();
+        for delivery in plan.services.iter().filter(|delivery| delivery.group == group) {
+            if let Some(version) = &delivery.version {
+                self.install(&delivery.directory, delivery.listing.as_ref())?;
+                versions.push(version);
+            }
+        }
+        self.trials += 1;
+        let memory = kodo_channel::memory::encode(&versions)?;
+        self.pid1.send_with(&FromFiles::TryVersions(self.trials), Some(memory.as_fd()))
     }
 
     fn fail(&mut self, service: &str, why: String) {
@@ -145,7 +191,7 @@ impl Helper {
             self.withdraw();
         } else if idle >= ABANDONED && !offer.trials.is_empty() {
             offer.trials.clear();
-            let plan = std::sync::Arc::clone(&offer.update.plan);
+            let plan = Arc::clone(&offer.update.plan);
             self.log(
                 Class::WARN,
                 "`kodo apply` has been silent for a minute: its trial ends".into(),
@@ -168,7 +214,7 @@ impl Helper {
         };
         let why = match verdict {
             Verdict::Install => {
-                let installed = self.install(&delivery.service, delivery.listing.as_ref());
+                let installed = self.install(&delivery.directory, delivery.listing.as_ref());
                 self.pid1.send(&FromFiles::Installed(number, installed.is_ok()))?;
                 let Err(error) = installed else { return Ok(()) };
                 format!("the installation fails: {error}")
@@ -176,6 +222,16 @@ impl Helper {
             Verdict::NotRunning | Verdict::Healthy => {
                 let (checked, probed) = (delivery.check.is_some(), verdict == Verdict::Healthy);
                 self.enter(&delivery.service, Phase::Ended(Trial::Passed { checked, probed }));
+                return Ok(());
+            }
+            Verdict::Busy => {
+                // The operator asks again.
+                self.offer.iter_mut().for_each(|offer| _ = offer.trials.remove(&delivery.service));
+                return Ok(());
+            }
+            Verdict::Refused(why) => {
+                self.restore(&delivery.directory);
+                self.fail(&delivery.service, why);
                 return Ok(());
             }
             Verdict::Exited(exit) => format!("it {exit}"),
@@ -190,19 +246,22 @@ impl Helper {
                     .to_owned()
             }
         };
-        self.restore(&delivery.service);
+        self.restore(&delivery.directory);
         self.fail(&delivery.service, format!("with the new files {why}"));
         Ok(())
     }
 
-    /// Gives services the files of the active update again.
+    /// Gives services the files and versions of the active update again.
     pub(super) fn roll_back(&mut self, services: &[Delivery]) {
-        services.iter().for_each(|delivery| self.restore(&delivery.service));
+        services.iter().for_each(|delivery| self.restore(&delivery.directory));
+        // This fails only if PID 1 is gone, which the next report notices.
+        let _ = self.pid1.send(&FromFiles::EndTrials);
     }
 
-    /// Reinstalls the files of the active update for a service, and logs a change or a failure.
-    pub(super) fn restore(&mut self, service: &str) {
-        match self.install(service, None) {
+    /// Reinstalls the files of the active update in a root, and logs a change or a failure.
+    pub(super) fn restore(&mut self, directory: &str) {
+        let service = directory.split('@').next().unwrap_or_default();
+        match self.install(directory, None) {
             Ok(false) => {}
             Ok(true) => {
                 self.log(Class::WARN, format!("service {service}: previous files restored"));

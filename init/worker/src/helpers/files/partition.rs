@@ -1,13 +1,10 @@
 //! The helper's use of the state partition: when the keeper reads and writes, and what the status
 //! says about it. A disk that hangs is reported, and the files may then come from another node.
 
-use std::collections::HashSet;
 use std::sync::Arc;
 
 use kodo_api::{Install, Storage};
-use kodo_config::files::Id;
 use kodo_node::fact::Class;
-use kodo_sealed::transfer::Range;
 use kodo_sys::clock;
 
 use super::Helper;
@@ -19,7 +16,10 @@ impl Helper {
         self.keeper.load(self.host.devices.join(&device), plan);
         (self.partition, self.loading) = (Some(device), true);
         self.disk_answered(0);
-        if plan.services.iter().any(|service| service.listing.is_some()) {
+        if plan.services.iter().any(|service| {
+            service.index.is_some()
+                || service.listing.as_ref().is_some_and(|listing| !listing.entries.is_empty())
+        }) {
             let text = "loading the applied files from the state partition before services start";
             self.log(Class::INFO, text.to_owned());
         }
@@ -53,14 +53,7 @@ impl Helper {
         if self.applied.install == Install::Missing || plan.sealed.is_empty() {
             return;
         }
-        // The image brings its own files at each boot, and an inline update contains its files.
-        let sites = plan.services.iter().filter_map(|service| self.sites.get(&service.service));
-        let in_image: HashSet<Id> =
-            sites.flat_map(|site| &site.image.entries).map(|entry| entry.id).collect();
-        let files =
-            active.wanted.values().filter(|file| plan.listed && !in_image.contains(&file.id));
-        let files = files.map(|file| Range { id: file.id, offset: 0, length: file.size });
-        self.keeper.keep(self.host.devices.join(device), plan, files.collect());
+        self.keeper.keep(self.host.devices.join(device), plan, active.to_store());
         self.written = true;
         self.set_storage(Storage::Writing);
         self.disk_answered(0);
@@ -69,8 +62,9 @@ impl Helper {
     /// The active update is on the state partition.
     pub(super) fn stored(&mut self) {
         let is_left_out = |delivery: &&Delivery| {
-            let site = self.sites.get(&delivery.service);
-            delivery.listing.is_none() && site.is_some_and(|site| site.active != site.image)
+            let sites = self.sites.get(&delivery.directory).zip(self.sites.get(&delivery.service));
+            delivery.listing.is_none()
+                && sites.is_some_and(|(site, original)| site.active != original.image)
         };
         match self.active.iter().flat_map(|active| &active.plan.services).find(is_left_out) {
             None => self.set_storage(Storage::Stored),

@@ -18,6 +18,7 @@ use kodo_sys::Result;
 use kodo_sys::beneath::Beneath;
 use serde::{Deserialize, Serialize};
 
+use super::Host;
 use super::plan::Delivery;
 use super::store::Store;
 
@@ -43,36 +44,59 @@ pub(super) struct Site {
 }
 
 impl Site {
-    /// Takes over the files of the image, and adds them to the store.
-    pub(super) fn open(
-        root: PathBuf,
-        work: &Path,
-        delivery: &Delivery,
-        image: Listing,
-        store: &mut Store,
-    ) -> Result<Site> {
-        let [originals, saved] =
-            ["originals", "sites"].map(|name| work.join(name).join(&delivery.service));
+    /// A site without files, in the root with this name.
+    pub(super) fn new(host: &Host, id: ServiceId, name: &str, at: &str) -> Result<Site> {
+        let [originals, saved] = ["originals", "sites"].map(|kind| host.work.join(kind).join(name));
         fs::create_dir_all(&originals)?;
-        fs::create_dir_all(work.join("sites"))?;
-        let (beneath, at) = (Beneath::open(&root)?, PathBuf::from(&delivery.at));
-        for entry in &image.entries {
-            store.adopt(entry.id, &beneath, &at.join(&entry.path))?;
-        }
-        let installed = image.entries.iter().map(|entry| (entry.path.clone(), entry.id)).collect();
+        fs::create_dir_all(host.work.join("sites"))?;
+        let (installed, image, active) = Default::default();
         Ok(Site {
-            id: delivery.id,
+            id,
             saved,
-            root,
-            at,
+            root: host.roots.join(name),
+            at: at.into(),
             originals,
             installed,
-            active: image.clone(),
             image,
+            active,
         })
     }
 
-    /// Loads the sites that an earlier helper has saved, by service name. Skips files that cannot
+    /// Takes over the files of the image, and adds them to the store.
+    pub(super) fn of_image(host: &Host, delivery: &Delivery, store: &mut Store) -> Result<Site> {
+        let image = fs::read(host.listings.join(&delivery.service)).ok();
+        let image = image.and_then(|bytes| Listing::from_bytes(&bytes)).unwrap_or_default();
+        let site = Site::new(host, delivery.id, &delivery.service, &delivery.image_at)?;
+        let root = Beneath::open(&site.root)?;
+        for entry in &image.entries {
+            store.adopt(entry.id, |to| root.link_out(&site.at.join(&entry.path), to))?;
+        }
+        let installed = image.entries.iter().map(|entry| (entry.path.clone(), entry.id)).collect();
+        Ok(Site { installed, active: image.clone(), image, ..site })
+    }
+
+    /// Creates the root of a new site as a twin of another one.
+    pub(super) fn copy(&mut self, other: &Site) -> Result<()> {
+        self.installed.clone_from(&other.installed);
+        discard(&self.originals)?;
+        mirror(&other.originals, &self.originals)?;
+        mirror(&other.root, &self.root)
+    }
+
+    /// Gives a new site its first files. A restarted helper knows it only afterwards.
+    pub(super) fn complete(&mut self, listing: &Listing, store: &Store) -> Result<()> {
+        self.replace_files(listing, store)?;
+        self.active = listing.clone();
+        self.save()
+    }
+
+    /// Removes the site with its root.
+    pub(super) fn discard(self) -> Result<()> {
+        fs::remove_file(self.saved)?;
+        discard(&self.originals).and(discard(&self.root))
+    }
+
+    /// Loads the sites that an earlier helper has saved, by their roots' names. Skips files that cannot
     /// be decoded.
     pub(super) fn all_saved(work: &Path) -> BTreeMap<String, Site> {
         let read = |path: PathBuf| {

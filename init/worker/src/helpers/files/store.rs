@@ -5,7 +5,7 @@
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::fs::{self, File, OpenOptions, Permissions};
-use std::io::{Error, ErrorKind, Read as _, Write as _};
+use std::io::{Error, ErrorKind, Write as _};
 use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
@@ -14,7 +14,9 @@ use kodo_config::files::{Entry, Id, IdHasher, modified};
 use kodo_config::secrets::hex;
 use kodo_sealed::transfer::{Extent, Range};
 use kodo_sys::Result;
-use kodo_sys::beneath::Beneath;
+
+/// The ending of a file that is not verified yet.
+const PARTIAL: &str = "part";
 
 /// The distinct files of an update.
 pub(super) type Wanted = BTreeMap<Id, Entry>;
@@ -32,7 +34,7 @@ impl Store {
         fs::create_dir_all(&directory)?;
         let mut store = Store { directory, complete: HashSet::new(), partial: HashMap::new() };
         for path in crate::helpers::children(&store.directory) {
-            match hash_file(&path).ok().filter(|id| store.path(id) == path) {
+            match id_of(&path) {
                 Some(id) => _ = store.complete.insert(id),
                 None => fs::remove_file(path)?,
             }
@@ -52,13 +54,13 @@ impl Store {
         self.complete.contains(id)
     }
 
-    /// Adds a file of the image, which is at this path of a service's root.
-    pub(super) fn adopt(&mut self, id: Id, root: &Beneath, path: &Path) -> Result<()> {
-        if !self.has(&id) {
+    /// Adds a file of the image. `link` gives it a path in the store, and returns whether it exists.
+    pub(super) fn adopt(&mut self, id: Id, link: impl FnOnce(&Path) -> Result<bool>) -> Result<()> {
+        if self.partial.contains_key(&id) {
             self.remove(&id)?;
-            if root.link_out(path, &self.path(&id))? {
-                self.complete.insert(id);
-            }
+        }
+        if !self.has(&id) && link(&self.path(&id))? {
+            self.complete.insert(id);
         }
         Ok(())
     }
@@ -73,7 +75,7 @@ impl Store {
 
     /// Appends to a file. Ignores bytes that it has already, and bytes after a gap.
     pub(super) fn put(&mut self, entry: &Entry, offset: u64, bytes: &[u8]) -> Result<()> {
-        let (id, path) = (entry.id, self.path(&entry.id));
+        let (id, path) = (entry.id, self.path(&entry.id).with_extension(PARTIAL));
         let length = self.partial.get(&id).map_or(0, |(length, _)| *length);
         let known = length.checked_sub(offset).and_then(|known| usize::try_from(known).ok());
         let Some(new) = known.and_then(|known| bytes.get(known..)).filter(|_| !self.has(&id))
@@ -96,6 +98,7 @@ impl Store {
         if length < entry.size {
             self.partial.insert(id, (length, hash));
         } else if hash.finish() == id {
+            fs::rename(&path, self.path(&id)).inspect_err(|_| _ = fs::remove_file(&path))?;
             self.complete.insert(id);
         } else {
             self.remove(&id)?;
@@ -113,25 +116,20 @@ impl Store {
     }
 
     fn remove(&mut self, id: &Id) -> Result<()> {
-        self.complete.remove(id);
+        let ending = if self.complete.remove(id) { "" } else { PARTIAL };
         self.partial.remove(id);
-        match fs::remove_file(self.path(id)) {
+        match fs::remove_file(self.path(id).with_extension(ending)) {
             Err(error) if error.kind() == ErrorKind::NotFound => Ok(()),
             result => result,
         }
     }
 }
 
-/// Computes a file's [`Id`] from its permissions and content.
-fn hash_file(path: &Path) -> Result<Id> {
-    let (mut file, mut buffer) = (File::open(path)?, vec![0; 64 << 10]);
-    let mut hash = IdHasher::new(file.metadata()?.permissions().mode() & 0o777);
-    loop {
-        match file.read(&mut buffer)? {
-            0 => return Ok(hash.finish()),
-            length => hash.update(&buffer[..length]),
-        }
-    }
+/// The id in the name of a complete file.
+fn id_of(path: &Path) -> Option<Id> {
+    let pairs = path.file_name()?.as_encoded_bytes().chunks(2);
+    let bytes = pairs.map(|pair| u8::from_str_radix(str::from_utf8(pair).ok()?, 16).ok());
+    bytes.collect::<Option<Vec<u8>>>()?.try_into().ok()
 }
 
 /// Reads ranges of complete files from the store in `directory`. Any thread may do that.

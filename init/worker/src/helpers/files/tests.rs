@@ -1,6 +1,10 @@
 //! Tests of the helper on real directories and a real partition file. The test plays PID 1 and the
 //! operator.
 
+mod roots;
+
+use std::fs;
+
 use kodo_channel::memory::share;
 use kodo_config::files::File as Content;
 use kodo_node::io::{ServiceId, Token};
@@ -8,6 +12,7 @@ use kodo_processes::files::Verdict;
 use kodo_sealed::transfer::{Range, Trial};
 use kodo_sys::seqpacket;
 
+use super::plan::Delivery;
 use super::*;
 use crate::helpers::disk::record::{Record, tests::partition};
 
@@ -58,6 +63,12 @@ fn plan(key: u8, site: &[Content]) -> Plan {
     let web = Delivery {
         service: "web".into(),
         id: WEB,
+        group: None,
+        directory: "web".into(),
+        previous: "web".into(),
+        index: None,
+        version: None,
+        image_at: "srv".into(),
         at: "srv".into(),
         listing: Some(Listing::of(site)),
         check: setup.duties.service(WEB).cloned(),
@@ -81,8 +92,17 @@ fn start(
     disk_timeout: Duration,
 ) -> Link {
     let [roots, listings, work] = ["roots", "listings", "work"].map(|name| directory.join(name));
-    let host =
-        Host { roots, listings, work, devices: devices.to_owned(), open, disk_timeout, check };
+    let host = Host {
+        roots,
+        indexes: listings.clone(),
+        blocks: directory.join("blocks"),
+        listings,
+        work,
+        devices: devices.to_owned(),
+        open,
+        disk_timeout,
+        check,
+    };
     let (ours, theirs) = seqpacket::pair().unwrap();
     std::thread::spawn(move || serve(Link::new(theirs), host));
     Link::new(ours)
@@ -151,7 +171,10 @@ impl Node {
                 let verdict = if fails { Verdict::Silent } else { Verdict::Healthy };
                 self.helper.send(&ToFiles::Verdict(number, verdict)).unwrap();
             }
-            FromFiles::Log(..) | FromFiles::Installed(_, false) => {}
+            FromFiles::Log(..)
+            | FromFiles::TryVersions(_)
+            | FromFiles::EndTrials
+            | FromFiles::Installed(_, false) => {}
         }
         None
     }
@@ -176,10 +199,19 @@ impl Node {
 
     /// Offers a site and sends what the node asks for. Returns the plan and the bytes sent.
     fn upload(&mut self, key: u8, site: &[Content]) -> (Plan, u64) {
-        let plan = plan(key, site);
+        self.offer(
+            plan(key, site),
+            &site.iter().map(|file| (Entry::of(file).id, file.content.clone())).collect(),
+        )
+        .unwrap()
+    }
+
+    fn offer(
+        &mut self,
+        plan: Plan,
+        contents: &BTreeMap<[u8; 32], Vec<u8>>,
+    ) -> std::result::Result<(Plan, u64), String> {
         self.send(&ToFiles::Offer, &plan);
-        let contents: BTreeMap<_, _> =
-            site.iter().map(|file| (Entry::of(file).id, &file.content)).collect();
         let extent = |&Range { id, offset, length }: &Range| {
             let [start, end] =
                 [offset, offset + length].map(|number| usize::try_from(number).unwrap());
@@ -187,9 +219,9 @@ impl Node {
         };
         let (mut message, mut sent) = (Message::Ask, 0);
         loop {
-            let Ok(Message::Want(ranges)) = self.ask(&plan, &message) else { panic!("refused") };
+            let Message::Want(ranges) = self.ask(&plan, &message)? else { panic!("no answer") };
             if ranges.is_empty() {
-                return (plan, sent);
+                return Ok((plan, sent));
             }
             sent += ranges.iter().map(|range| range.length).sum::<u64>();
             message = Message::Content(ranges.iter().map(extent).collect());

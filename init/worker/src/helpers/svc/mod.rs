@@ -16,6 +16,7 @@ mod examiner;
 mod jobs;
 mod observers;
 mod output;
+mod requests;
 mod room;
 mod runs;
 mod service;
@@ -61,8 +62,10 @@ const KEY_OUTPUT: u64 = 0x200;
 const KEY_TALK: u64 = 0x300;
 /// Plus the service's position: it sent a readiness notification.
 const KEY_READY: u64 = 0x400;
+/// Plus the service's position: it logged a request.
+const KEY_REQUESTS: u64 = 0x500;
 /// Plus the number of a run: its operator sent a message, or its job wrote output.
-const KEY_RUN: u64 = 0x500;
+const KEY_RUN: u64 = 0x600;
 
 pub(crate) fn run(pid1: Link) -> Result<()> {
     let mut helper = Helper::new(pid1, Tree::standard())?;
@@ -114,8 +117,11 @@ impl Helper {
         loop {
             let now = kodo_sys::clock::boottime();
             let kills = self.services.iter().filter_map(|service| service.killed);
-            let kills = kills.map(|(_, due)| due.saturating_sub(now));
+            let batches = self.services.iter().filter_map(|service| service.requests.due_at);
             let look = kills
+                .map(|(_, due)| due)
+                .chain(batches)
+                .map(|due| due.saturating_sub(now))
                 .chain((!self.runs.is_empty() || !self.jobs.is_empty()).then_some(TICK))
                 .fold(self.rooms.wake_in(now), Duration::min);
             self.poller.wait(&mut ready, Some(look))?;
@@ -131,6 +137,7 @@ impl Helper {
                         self.reap()?;
                     }
                     key if key >= KEY_RUN => self.run_event(key - KEY_RUN)?,
+                    key if key >= KEY_REQUESTS => self.read_requests(index(key - KEY_REQUESTS))?,
                     key if key >= KEY_READY => self.ready(index(key - KEY_READY))?,
                     key if key >= KEY_TALK => self.talk(index(key - KEY_TALK))?,
                     key if key >= KEY_OUTPUT => self.output(index(key - KEY_OUTPUT))?,
@@ -139,6 +146,12 @@ impl Helper {
             }
             let now = kodo_sys::clock::boottime();
             (0..self.services.len()).try_for_each(|position| self.end_long_kill(position, now))?;
+            for Service { requests, setup, .. } in &mut self.services {
+                let notify = &mut self.observers.notify;
+                requests.send(now, &setup.name, |batch| {
+                    notify.as_mut().is_none_or(|link| link.offer(batch, None))
+                });
+            }
             self.stop_overdue_runs(now);
             self.start_due_jobs(now)?;
             for (service, cause) in self.rooms.look(now, &self.services) {
@@ -152,6 +165,13 @@ impl Helper {
             ToSvc::Run(id) => self.reserve(id, descriptor),
             ToSvc::Presence(id, presence) => self.set_presence(id, presence),
             ToSvc::Explain(id, why) => self.explain(usize::from(id.0), why),
+            ToSvc::Quote(id, trial, why) => {
+                let service = self.services.get(usize::from(id.0));
+                self.pid1.send(&FromSvc::Quoted(
+                    trial,
+                    service.map(|service| service.output.explain(&why)).unwrap_or(why),
+                ))
+            }
             ToSvc::Setup => {
                 let memory = descriptor.ok_or(std::io::ErrorKind::InvalidInput)?;
                 let services: Vec<Option<ServiceSetup>> = kodo_channel::memory::decode(memory)?;
@@ -220,6 +240,10 @@ impl Helper {
             }
             ToSvc::Observer(Process::Console) => {
                 self.observers.console = descriptor.map(Link::from);
+                Ok(())
+            }
+            ToSvc::Observer(Process::Notify) => {
+                self.observers.notify = descriptor.map(Link::from);
                 Ok(())
             }
             ToSvc::Observer(_) => {
@@ -291,11 +315,13 @@ impl Helper {
                 Ok(true) => {
                     let id = u64::from(id.0);
                     let output = service.output.pipe.as_ref().map(AsFd::as_fd);
+                    let requests = service.setup.request_log.and(service.requests.pipe.as_ref());
                     let main = service.main.as_ref().map(|main| main.pidfd.as_fd());
                     let talk = service.talk.as_ref().map(AsFd::as_fd);
                     let awaited = service.awaited.as_ref().map(|(_, says)| says.as_fd());
                     for (descriptor, key) in [
                         (output, KEY_OUTPUT + id),
+                        (requests.map(AsFd::as_fd), KEY_REQUESTS + id),
                         (main, KEY_ENDED),
                         (talk, KEY_TALK + id),
                         (awaited, KEY_READY + id),
@@ -512,6 +538,12 @@ impl Helper {
             return Ok(());
         };
         self.observers.relay((&service.setup.name, ""), &mut service.output, &self.poller)
+    }
+
+    fn read_requests(&mut self, position: usize) -> Result<()> {
+        let requests = &mut self.services[position].requests;
+        let has_ended = requests.read(kodo_sys::clock::boottime()).is_none();
+        requests.pipe.take_if(|_| has_ended).map_or(Ok(()), |pipe| self.poller.remove(&pipe))
     }
 
     /// Raises or clears the fault of a service that does not run, and logs its last output.

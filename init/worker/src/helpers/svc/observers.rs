@@ -23,6 +23,8 @@ const CONSOLE_BURST: u32 = 80;
 pub(super) struct Observers {
     pub(super) console: Option<Link>,
     pub(super) admin: Option<Link>,
+    /// It gets the request logs.
+    pub(super) notify: Option<Link>,
     shown: BTreeMap<String, Rate>,
     /// The last distinct lines.
     pub(super) last: Vec<String>,

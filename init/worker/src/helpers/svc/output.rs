@@ -46,7 +46,7 @@ pub(super) struct Output {
     /// Lines that were lost since the last one that passed.
     pub(super) dropped: usize,
     /// It includes dropped lines, and those of earlier runs.
-    tail: VecDeque<String>,
+    pub(super) tail: VecDeque<String>,
 }
 
 impl Output {

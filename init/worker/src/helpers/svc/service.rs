@@ -28,6 +28,7 @@ use kodo_sys::threads::{self, Doing};
 
 use super::cgroup::{Cgroup, Tree, read_number};
 use super::output::Output;
+use super::requests::RequestLog;
 use super::talk::Talk;
 use crate::helpers::volume::MOUNTED;
 
@@ -53,6 +54,7 @@ pub(super) struct Service {
     /// The start that waits for the end of that.
     pub(super) next: Option<(Token, Action)>,
     pub(super) output: Output,
+    pub(super) requests: RequestLog,
     pub(super) presence: Presence,
     /// The hooks' end of their channel to the main process, if that has a role.
     roles: Option<Channel>,
@@ -128,6 +130,7 @@ impl Service {
             is_exiting: false,
             next: None,
             output: Output::default(),
+            requests: RequestLog::default(),
             presence: Presence::Absent,
             roles: None,
             talk: None,
@@ -140,6 +143,9 @@ impl Service {
 
     /// Changes the settings. Limits take effect at once, the rest at the next start.
     pub(super) fn renew(&mut self, setup: ServiceSetup) -> Result<()> {
+        if setup.directory() != self.setup.directory() {
+            self.output.tail.clear();
+        }
         self.setup = setup;
         self.cgroup.bound(self.setup.bounds)
     }
@@ -180,10 +186,20 @@ impl Service {
         let wanted = !self.setup.promote.is_empty() || self.setup.agent;
         let channel = wanted.then(seqpacket::pair);
         let (ours, own) = channel.transpose()?.unzip();
+        let requests = self
+            .setup
+            .request_log
+            .map(|_| self.requests.open(self.setup.identity.user))
+            .transpose()?;
+        let mut given = descriptors(writer.as_fd(), own.as_ref().map(Channel::as_fd));
+        if let Some((number, pipe)) = self.setup.request_log.zip(requests.as_ref()) {
+            given.retain(|give| give.number != number);
+            given.push(Give { number, descriptor: pipe.as_fd() });
+        }
         let child = self.run(
             (&self.setup.program, &self.setup.arguments),
             &why,
-            &descriptors(writer.as_fd(), own.as_ref().map(Channel::as_fd)),
+            &given,
             &self.cgroup,
             None,
         )?;

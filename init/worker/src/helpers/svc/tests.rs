@@ -84,6 +84,7 @@ fn bench_of(script: &str, edit: impl FnOnce(&mut ServiceSetup), test: impl FnOnc
         probe: Vec::new(),
         notifies: false,
         jobs: Vec::new(),
+        request_log: None,
     };
     edit(&mut setup);
     let observer = ToSvc::Observer(kodo_processes::Process::Admin);

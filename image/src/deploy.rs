@@ -1,0 +1,127 @@
+//! Describes services' roots by their content, so that `kodo apply` sends only what nodes lack.
+
+use std::collections::{BTreeSet, HashMap};
+use std::path::Path;
+use std::sync::Arc;
+
+use kodo_config::cluster::{self, Cluster, Origin, Recipe, Service};
+use kodo_sealed::bundle::encoded;
+use kodo_sealed::files::{Id, Listing, digest};
+use kodo_sealed::root::{self as format, Attributes, Item, ItemKind, Root};
+
+use crate::apt::{Lock, Repository};
+use crate::archive::{Entry, Node, Tree};
+use crate::cache::{Cache, read};
+use crate::error::{Error, Result};
+use crate::progress::Progress;
+use crate::root::{Built, Wanted};
+use crate::{bytecode, file, root};
+
+/// A root for running nodes.
+#[derive(Debug)]
+pub struct Deploy {
+    /// Its description.
+    pub root: Root,
+    /// Its index and its files.
+    pub contents: HashMap<Id, Arc<Vec<u8>>>,
+}
+
+/// The digest of the files of this host from which a service's root is made. `base` is the cluster
+/// file's directory.
+pub fn source(root: &cluster::Root, base: &Path) -> Result<u64> {
+    let origin = match root.origin.get_ref() {
+        Origin::Oci(path) | Origin::Program(path) => {
+            Some(format::content(path, &read(&base.join(path))?).id)
+        }
+        Origin::Debian(_) => None,
+    };
+    let overlay = match &root.recipe {
+        Some(Recipe::Directory(path)) => {
+            Some(base.join(path).join("overlay")).filter(|path| path.is_dir())
+        }
+        _ => None,
+    };
+    let overlay = overlay.map(|path| file::served(&path, "")).transpose()?;
+    Ok(digest(&(origin, overlay.map(|files| Listing::of(&files).digest))))
+}
+
+impl Deploy {
+    /// Builds the root of one service, as an image would have it.
+    pub fn build(
+        cluster: &Cluster,
+        service: &Service,
+        base: &Path,
+        lock: Option<Lock>,
+        progress: &mut dyn Progress,
+    ) -> Result<Deploy> {
+        let wanted =
+            root::wanted(cluster, base)?.into_iter().find(|root| root.name == service.name);
+        let wanted = wanted
+            .ok_or_else(|| Error::new(format!("{} has no root file system", service.name)))?;
+        let repository = Repository::new(&Cache::user()?, cluster.image.suite, lock);
+        let mut built = match root::build(&wanted, &repository, progress) {
+            Err(error) if error.stale_lists() => {
+                root::build(&wanted, &repository.refreshed(), progress)
+            }
+            done => done,
+        }?;
+        bytecode::compile(&mut built, &wanted, progress)?;
+        Ok(Deploy::of(service, &wanted, &built))
+    }
+
+    pub(crate) fn of(service: &Service, wanted: &Wanted, built: &Built) -> Deploy {
+        // The service's `files` change without the root.
+        let own = wanted
+            .files
+            .iter()
+            .filter_map(|file| built.tree.settle(file.path.trim_start_matches('/')));
+        let own = BTreeSet::from_iter(own);
+        let (mut items, mut contents) = (Vec::new(), HashMap::new());
+        for (path, entry) in built.tree.entries().filter(|(path, _)| !own.contains(*path)) {
+            let kind = match &entry.node {
+                Node::Directory => ItemKind::Directory,
+                Node::Symlink(target) => ItemKind::Symlink(target.clone()),
+                Node::Fifo => ItemKind::Fifo,
+                Node::CharDevice { .. } => continue,
+                Node::File(bytes) => {
+                    let content = format::content(path, bytes);
+                    contents.insert(content.id, Arc::clone(bytes));
+                    ItemKind::File(content.id, content.size)
+                }
+            };
+            let Entry { mode, owner, modified, .. } = *entry;
+            items.push(Item {
+                path: path.to_owned(),
+                attributes: Attributes { mode, owner, modified },
+                kind,
+            });
+        }
+        let index = encoded(&items);
+        let root = Root {
+            settings: service.root_hash(),
+            source: built.source,
+            index: format::content(&format::index_name(&service.name), &index),
+            start: built.start.to_bytes(),
+            replaces: None,
+        };
+        contents.insert(root.index.id, index.into());
+        Deploy { root, contents }
+    }
+
+    /// Adds the description and the index to an image.
+    pub(crate) fn add_to(&self, tree: &mut Tree, service: &str) {
+        let index = &self.root.index;
+        // An archive sets the mode of each directory that it contains.
+        tree.directory("etc/kodo", 0o700);
+        for (name, bytes) in
+            [(service, encoded(&self.root)), (&index.path, self.contents[&index.id].to_vec())]
+        {
+            tree.file(
+                &format!("{}/{name}", &format::DIRECTORY[1..]),
+                0o600,
+                bytes,
+                "the service's root",
+            );
+        }
+    }
+}

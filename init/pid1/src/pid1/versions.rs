@@ -1,0 +1,234 @@
+//! Which version each service runs: that of a trial, or else that of the active update.
+//!
+//! `plan.duties` has the versions that run. Another one takes effect only once its root is installed, and
+//! between two processes of the service. So a root, a command and a health check always belong together.
+
+use std::collections::BTreeMap;
+use std::mem;
+
+use kodo_api::Install;
+use kodo_node::fact::Class;
+use kodo_node::io::ServiceId;
+use kodo_node::{Tried, Untried};
+use kodo_processes::Process;
+use kodo_processes::files::{ToFiles, Verdict, Version};
+use kodo_processes::plan::Duties;
+use kodo_processes::probe::ToProbe;
+use kodo_processes::svc::{ServiceSetup, ToSvc};
+use kodo_sys::clock;
+
+use super::Pid1;
+
+#[derive(Debug, Default)]
+pub(super) struct Versions {
+    /// The versions of the active update that do not run, by the services' ids.
+    active: BTreeMap<u8, Version>,
+    /// The versions that take their place for a trial.
+    tried: BTreeMap<u8, Version>,
+    /// The number of the latest trial.
+    trial: u64,
+    /// Whether the active update has new versions, which may repair a banned group.
+    lifts_bans: bool,
+    /// Whether the files helper has yet to learn which roots it may remove.
+    is_unsettled: bool,
+}
+
+impl Pid1 {
+    /// Takes the services of an update that has become active. `old` has the versions that run.
+    pub(super) fn adopt_versions(&mut self, old: &Duties) {
+        self.node.end_trials();
+        self.versions = Versions { is_unsettled: true, ..Versions::default() };
+        self.reload.active.applied.install = Install::Working;
+        for id in (0..).map(ServiceId).take(old.services.len()) {
+            if let Some((old, new)) = old.version(id).zip(self.plan.duties.version(id))
+                && self.restarts_for(&old)
+            {
+                self.versions.active.insert(id.0, new);
+                self.versions.lifts_bans = true;
+                self.set_version(old);
+            }
+        }
+        self.send_versions();
+    }
+
+    pub(super) fn try_versions(&mut self, trial: u64, versions: &[Version]) {
+        let services = Vec::from_iter(versions.iter().filter_map(|version| {
+            Some((version.id, version.config.as_ref()?, self.restarts_for(version)))
+        }));
+        let begun = match self.reload.active.applied.install {
+            Install::Done => self.node.begin_trial(&services),
+            Install::Working => Err(Untried::Busy),
+            Install::Missing | Install::Failed => Err(Untried::NotRunning),
+        };
+        if let Err(untried) = begun {
+            let unmanaged = "it would restart, but is unmanaged or in maintenance";
+            return self.send_verdict(
+                trial,
+                match untried {
+                    Untried::NotRunning => Verdict::NotRunning,
+                    Untried::Busy => Verdict::Busy,
+                    Untried::Unmanaged => Verdict::Refused(unmanaged.into()),
+                },
+            );
+        }
+        (self.versions.trial, self.versions.is_unsettled) = (trial, true);
+        for version in versions {
+            if let Some(running) = self.plan.duties.version(version.id) {
+                self.versions.active.entry(version.id.0).or_insert(running);
+                self.versions
+                    .tried
+                    .insert(version.id.0, Version { config: None, ..version.clone() });
+            }
+        }
+        for version in versions {
+            self.note(
+                &Class::INFO,
+                &format!("service {}: trying a new version", version.setup.name),
+            );
+        }
+    }
+
+    pub(super) fn end_trials(&mut self) {
+        self.node.end_trials();
+        self.versions.tried.clear();
+        self.versions.is_unsettled = true;
+    }
+
+    /// Brings the services to the versions that they are to run. Called in every turn.
+    pub(super) fn drive_versions(&mut self) {
+        if !self.versions.is_unsettled {
+            return;
+        }
+        self.take_verdict();
+        for id in Vec::from_iter(self.versions.active.keys().copied().map(ServiceId)) {
+            let Some(restarts) = self.due_version(id).map(|due| self.restarts_for(due)) else {
+                continue;
+            };
+            if !restarts || !self.node.outdate(id) {
+                self.switch_version(id);
+            }
+        }
+        if self.reload.active.applied.install == Install::Done
+            && mem::take(&mut self.versions.lifts_bans)
+        {
+            self.node.files_replaced(clock::boottime());
+        }
+        self.drain();
+        let deploying = self.is_deploying();
+        if mem::replace(&mut self.reload.active.applied.deploying, deploying) != deploying {
+            self.publish_active();
+        }
+        if !deploying {
+            self.versions.is_unsettled = false;
+            let roots =
+                self.plan.duties.services.iter().flatten().filter_map(ServiceSetup::directory);
+            self.processes
+                .try_send(Process::Files, &ToFiles::Settled(roots.map(str::to_owned).collect()));
+        }
+    }
+
+    pub(super) fn is_deploying(&self) -> bool {
+        !self.versions.active.is_empty() || self.node.is_deploying()
+    }
+
+    /// Gives a service the version that is due. Unless its root stays, it must have no process.
+    pub(super) fn switch_version(&mut self, id: ServiceId) {
+        self.take_verdict();
+        let Some(due) = self.due_version(id) else { return self.use_new_settings(id) };
+        if self.plan.duties.version(id).as_ref() != Some(due) {
+            self.set_version(due.clone());
+            self.send_versions();
+        }
+        if !self.versions.tried.contains_key(&id.0) {
+            self.versions.active.remove(&id.0);
+        }
+    }
+
+    /// Whether a start of this service may need what the files helper is installing.
+    pub(super) fn awaits_version(&self, id: ServiceId) -> bool {
+        self.versions.active.contains_key(&id.0) || !self.is_in_image(id)
+    }
+
+    fn is_in_image(&self, id: ServiceId) -> bool {
+        self.plan
+            .duties
+            .service(id)
+            .and_then(ServiceSetup::directory)
+            .is_none_or(|path| !path.contains('@'))
+    }
+
+    /// While files are missing, a service whose root is the image's starts with older files, but not with an
+    /// older password.
+    fn use_new_settings(&mut self, id: ServiceId) {
+        if let Some(mut version) =
+            self.versions.active.get(&id.0).filter(|_| self.is_in_image(id)).cloned()
+            && self
+                .reload
+                .active
+                .roots
+                .get(&version.setup.name)
+                .is_some_and(|root| root.deployed.is_none())
+            && let Some((root, directory)) = version
+                .setup
+                .root
+                .as_mut()
+                .zip(self.plan.duties.service(id).and_then(ServiceSetup::directory))
+        {
+            directory.clone_into(&mut root.directory);
+            self.set_version(version);
+            self.send_versions();
+        }
+    }
+
+    /// Without a verdict, the operator's command times out, and the trial is undone.
+    pub(super) fn send_verdict(&self, trial: u64, verdict: Verdict) {
+        self.processes.try_send(Process::Files, &ToFiles::Verdict(trial, verdict));
+    }
+
+    fn take_verdict(&mut self) {
+        let trial = self.versions.trial;
+        let (id, why) = match self.node.poll_trial() {
+            None => return,
+            Some(Tried::Passed) => return self.send_verdict(trial, Verdict::Healthy),
+            Some(Tried::Interrupted) => {
+                self.end_trials();
+                return self.send_verdict(
+                    trial,
+                    Verdict::Refused(
+                        "its group has failed or stopped during the trial: repeat the command"
+                            .into(),
+                    ),
+                );
+            }
+            Some(Tried::Failed(id, failure)) => (id, failure.to_string()),
+            Some(Tried::Unhealthy(id, error)) => (id, format!("health check: {error}")),
+        };
+        let name = self.plan.duties.service(id).map_or("", |setup| &setup.name);
+        self.processes.try_send(
+            Process::Svc,
+            &ToSvc::Quote(id, trial, format!("with the new version, {name} has failed: {why}")),
+        );
+        self.end_trials();
+    }
+
+    fn due_version(&self, id: ServiceId) -> Option<&Version> {
+        let is_installed = self.reload.active.applied.install == Install::Done;
+        self.versions.tried.get(&id.0).or(self.versions.active.get(&id.0).filter(|_| is_installed))
+    }
+
+    fn restarts_for(&self, version: &Version) -> bool {
+        self.plan.duties.service(version.id).and_then(ServiceSetup::directory)
+            != version.setup.directory()
+    }
+
+    fn set_version(&mut self, Version { id, setup, probe, .. }: Version) {
+        self.plan.duties.services[usize::from(id.0)] = Some(setup);
+        self.plan.duties.probe.services[usize::from(id.0)] = Some(probe);
+    }
+
+    fn send_versions(&self) {
+        // If the helper takes no requests it is stuck, and its overdue answers show that.
+        let _ = self.processes.send_services(&self.plan.duties.services);
+        self.processes.try_send(Process::Probe, &ToProbe::Setup(self.plan.duties.probe.clone()));
+    }
+}

@@ -1,0 +1,82 @@
+//! A service's root file system, as an image and an update describe it.
+//!
+//! An update has only a [`Root`]. The list of its [`Item`]s, the index, travels as a file like any other.
+
+use std::collections::BTreeMap;
+
+use serde::{Deserialize, Serialize};
+
+use crate::files::{Entry, Id, IdHasher};
+
+/// The directory of an image with each service's [`Root`] as `NAME`, and its index as `NAME@index`.
+pub const DIRECTORY: &str = "/etc/kodo/roots";
+/// The mode in the [`Entry`] of a root's content, so that a file with new attributes is not sent again.
+/// None of a service's `files` has it.
+pub const CONTENT: u32 = 0o100_600;
+
+/// Roots by the names of their services.
+pub type Roots = BTreeMap<String, Root>;
+
+/// One version of a service's root, without its `files`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Root {
+    /// The hash of the settings from which it was built.
+    pub settings: u64,
+    /// The digest of the container image, the program and the recipe's directory.
+    pub source: u64,
+    /// The file with its items, sorted by their paths.
+    pub index: Entry,
+    /// How the service is started in it, encoded.
+    pub start: Vec<u8>,
+    /// The index of the image's root that it has replaced. Nodes set this.
+    pub replaces: Option<Id>,
+}
+
+/// A file, directory or link of a root.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Item {
+    /// Its path, without a leading slash and without links.
+    pub path: String,
+    /// What hard links have in common.
+    pub attributes: Attributes,
+    /// Its kind and content.
+    pub kind: ItemKind,
+}
+
+/// The attributes of an [`Item`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Attributes {
+    /// The permissions.
+    pub mode: u32,
+    /// User and group.
+    pub owner: (u32, u32),
+    /// The modification time in seconds since 1970.
+    pub modified: u32,
+}
+
+/// The kind of an [`Item`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ItemKind {
+    /// A directory.
+    Directory,
+    /// A regular file, with the id and the size of its [`content`].
+    File(Id, u64),
+    /// A symbolic link, with its target.
+    Symlink(String),
+    /// A named pipe.
+    Fifo,
+}
+
+/// The entry by which an index, or a file of a root, is transferred.
+#[must_use]
+pub fn content(path: &str, bytes: &[u8]) -> Entry {
+    let mut hash = IdHasher::new(CONTENT);
+    hash.update(bytes);
+    Entry { path: path.to_owned(), mode: CONTENT, size: bytes.len() as u64, id: hash.finish() }
+}
+
+/// The name of a service's index in [`DIRECTORY`].
+#[must_use]
+pub fn index_name(service: &str) -> String {
+    format!("{service}@index")
+}

@@ -1,0 +1,100 @@
+//! Makes a service's root from its index and the store.
+
+use std::collections::{HashMap, HashSet};
+use std::fs::{self, File, Permissions};
+use std::io::{Error, ErrorKind};
+use std::os::unix::fs::{MetadataExt as _, PermissionsExt as _, lchown, symlink};
+use std::path::{Path, PathBuf};
+use std::time::{Duration, UNIX_EPOCH};
+
+use kodo_sealed::files::Id;
+use kodo_sealed::root::{Attributes, Item, ItemKind};
+use kodo_sys::Result;
+use kodo_sys::beneath::Beneath;
+
+use super::room;
+use super::store::Store;
+
+pub(super) fn read_index(path: &Path) -> Result<Vec<Item>> {
+    kodo_sealed::bundle::whole(&fs::read(path)?)
+        .ok_or_else(|| Error::other("the index of a root is damaged"))
+}
+
+/// Whether a regular file has these attributes.
+pub(super) fn has(path: &Path, wanted: Attributes) -> bool {
+    fs::symlink_metadata(path).is_ok_and(|file| {
+        file.is_file()
+            && file.mode() & 0o7777 == wanted.mode
+            && (file.uid(), file.gid()) == wanted.owner
+            && file.mtime() == i64::from(wanted.modified)
+    })
+}
+
+/// Creates a directory with these items. None can end up outside it: each is new, and its parent is
+/// an earlier item that is a directory.
+pub(super) fn create(directory: &Path, items: &[Item], store: &Store) -> Result<()> {
+    fs::create_dir(directory)?;
+    let mut builder = Builder {
+        directory,
+        store,
+        copies: HashMap::new(),
+        copied: 0,
+        free: room::free_memory(directory)?,
+    };
+    let mut parents = HashSet::from([Path::new("")]);
+    for item in items {
+        let path = Path::new(&item.path);
+        let added = match path.file_name().and(path.parent()) {
+            Some(parent) if parents.contains(parent) => builder.add(item),
+            _ => Err(ErrorKind::InvalidInput.into()),
+        };
+        added.map_err(|error| Error::new(error.kind(), format!("/{}: {error}", item.path)))?;
+        parents.extend((item.kind == ItemKind::Directory).then_some(path));
+    }
+    Ok(())
+}
+
+struct Builder<'a> {
+    directory: &'a Path,
+    store: &'a Store,
+    /// Files whose content is in use with other attributes, so that they cannot be hard links to it.
+    copies: HashMap<(Id, Attributes), PathBuf>,
+    /// Their bytes, and the limit for those.
+    copied: u64,
+    free: u64,
+}
+
+impl Builder<'_> {
+    fn add(&mut self, Item { path, attributes, kind }: &Item) -> Result<()> {
+        let place = self.directory.join(path);
+        match kind {
+            ItemKind::Directory => fs::create_dir(&place)?,
+            ItemKind::Symlink(target) => return symlink(target, place),
+            ItemKind::Fifo => Beneath::open(self.directory)?.fifo(Path::new(path))?,
+            ItemKind::File(id, size) => {
+                let source = self
+                    .copies
+                    .get(&(*id, *attributes))
+                    .cloned()
+                    .unwrap_or_else(|| self.store.path(id));
+                if has(&source, *attributes) {
+                    return fs::hard_link(source, place);
+                }
+                let mut file = File::open(&source)?;
+                if file.metadata()?.nlink() == 1 {
+                    fs::hard_link(source, &place)?;
+                } else {
+                    self.copied += room::in_memory(*size);
+                    room::require_memory(self.copied, self.free)?;
+                    let mut copy = File::create_new(&place)?;
+                    std::io::copy(&mut file, &mut copy)?;
+                    file = copy;
+                    self.copies.insert((*id, *attributes), place.clone());
+                }
+                file.set_modified(UNIX_EPOCH + Duration::from_secs(attributes.modified.into()))?;
+            }
+        }
+        lchown(&place, Some(attributes.owner.0), Some(attributes.owner.1))?;
+        fs::set_permissions(place, Permissions::from_mode(attributes.mode))
+    }
+}

@@ -1,0 +1,104 @@
+//! The content that an update needs. That of a root is known only once its index has arrived.
+
+use std::collections::HashSet;
+use std::fs;
+use std::sync::Arc;
+
+use kodo_sealed::files::{Entry, Id};
+use kodo_sealed::root::{CONTENT, Item, ItemKind, index_name};
+use kodo_sealed::transfer::{self, Extent, Message, Range};
+use kodo_sys::Result;
+
+use super::plan::Plan;
+use super::store::{Store, Wanted};
+use super::{Host, root};
+
+pub(super) struct Update {
+    pub(super) plan: Arc<Plan>,
+    pub(super) wanted: Wanted,
+    /// The content that each boot brings.
+    in_image: HashSet<Id>,
+    /// The indexes that have not been read, each with its service.
+    unread: Vec<(Id, String)>,
+    /// Whether `wanted` has grown since the room for it was checked.
+    pub(super) has_grown: bool,
+}
+
+impl Update {
+    pub(super) fn new(plan: Plan, in_image: HashSet<Id>) -> Update {
+        let services = || plan.services.iter();
+        let files =
+            services().flat_map(|service| &service.listing).flat_map(|listing| &listing.entries);
+        let entries = files.chain(services().flat_map(|service| &service.index));
+        let wanted = entries.map(|entry| (entry.id, entry.clone())).collect();
+        let unread = services()
+            .filter_map(|own| Some((own.index.as_ref()?.id, own.service.clone())))
+            .collect();
+        Update { plan: Arc::new(plan), wanted, in_image, unread, has_grown: true }
+    }
+
+    /// Whether `wanted` is complete.
+    pub(super) fn is_known(&self) -> bool {
+        self.unread.is_empty()
+    }
+
+    pub(super) fn next_wanted(&self, store: &Store) -> Message {
+        Message::Want(transfer::pieces(store.missing(&self.wanted)).next().unwrap_or_default())
+    }
+
+    /// Stores the extents that belong to this update.
+    pub(super) fn receive(
+        &mut self,
+        host: &Host,
+        store: &mut Store,
+        extents: &[Extent],
+    ) -> Result<()> {
+        for Extent { id, offset, bytes } in extents {
+            if let Some(entry) = self.wanted.get(id) {
+                store.put(entry, *offset, bytes)?;
+                self.read_indexes(host, store)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Adds the files of the indexes that have arrived, and takes what it can from the image's roots.
+    pub(super) fn read_indexes(&mut self, host: &Host, store: &mut Store) -> Result<()> {
+        while let Some(at) = self.unread.iter().position(|(id, _)| store.has(id)) {
+            let (index, service) = self.unread.swap_remove(at);
+            self.has_grown = true;
+            for Item { path, kind, .. } in root::read_index(&store.path(&index))? {
+                if let ItemKind::File(id, size) = kind {
+                    self.wanted.insert(id, Entry { path, mode: CONTENT, size, id });
+                }
+            }
+            for item in root::read_index(&host.indexes.join(index_name(&service)))? {
+                if let ItemKind::File(id, _) = item.kind
+                    && self.wanted.contains_key(&id)
+                {
+                    self.in_image.insert(id);
+                    let path = host.roots.join(&service).join(item.path);
+                    // One of the service's `files` may have replaced it.
+                    store.adopt(id, |to| match root::has(&path, item.attributes) {
+                        true => fs::hard_link(&path, to).map(|()| true),
+                        false => Ok(false),
+                    })?;
+                }
+            }
+        }
+        Ok(())
+    }
+
+    /// The content for the state partition, with the indexes first. An inline update contains its own.
+    pub(super) fn to_store(&self) -> Vec<Range> {
+        let files = self
+            .wanted
+            .values()
+            .filter(|file| self.plan.listed && !self.in_image.contains(&file.id));
+        let mut ranges =
+            Vec::from_iter(files.map(|file| Range { id: file.id, offset: 0, length: file.size }));
+        let indexes = self.plan.services.iter().flat_map(|service| &service.index);
+        ranges.sort_by_key(|range| indexes.clone().all(|index| index.id != range.id));
+        ranges
+    }
+}

@@ -1,0 +1,114 @@
+//! Chooses the root of each service, and names the directory of its version.
+//!
+//! An operator sends only the roots that change. The node adds the others that it has been given, so the
+//! update that it stores and passes on is complete.
+
+use std::collections::BTreeMap;
+
+use kodo_api::{self as api, ServiceRoot};
+use kodo_config::cluster::{Cluster, Service};
+use kodo_config::start::Start;
+use kodo_processes::reader::Source;
+use kodo_sealed::files::{Digests, Entry, digest};
+use kodo_sealed::manifest::AnyUpdate;
+use kodo_sealed::root::{Root, Roots};
+use serde::{Deserialize, Serialize};
+
+use crate::setup::Starts;
+
+/// The root of each deployable service, and the hash of all that it restarts for.
+#[derive(Clone, Debug, Default, Serialize, Deserialize)]
+pub(crate) struct Versions(BTreeMap<String, (Root, u64)>);
+
+impl Versions {
+    pub(crate) fn new(cluster: &Cluster, mut roots: Roots, files: &Digests) -> Versions {
+        let version = |service: &Service| {
+            let (name, root) = roots.remove_entry(&service.name)?;
+            let files = files.get(&name).filter(|_| service.restart_for_files);
+            let hash = digest(&(service.start_hash(), root.index.id, &root.start, files));
+            Some((name, (root, hash)))
+        };
+        Versions(cluster.services.iter().filter_map(version).collect())
+    }
+
+    /// The versions after an update, which gets all roots that are not those of the `image`.
+    pub(super) fn after(
+        &self,
+        image: &Versions,
+        (update, source): (&mut AnyUpdate, Source),
+        cluster: &Cluster,
+        files: &Digests,
+    ) -> Result<Versions, String> {
+        let mut sent = match update {
+            AnyUpdate::Listed(manifest) => std::mem::take(&mut manifest.roots),
+            AnyUpdate::Inline(_) => Roots::new(),
+        };
+        let mut roots = Roots::new();
+        for service @ Service { name, .. } in
+            cluster.services.iter().filter(|service| service.is_deployable())
+        {
+            let Some(original) = image.root(name) else { continue };
+            let fits = |root: &Root| root.settings == service.root_hash();
+            let replaces = Some(original.index.id);
+            let refusal = || {
+                format!(
+                    "service {name} needs another root file system: run `kodo apply` of the nodes' release, or install an image with `kodo update`"
+                )
+            };
+            let root = match (source, sent.remove(name)) {
+                (Source::Operator, Some(root)) if root == *original => root,
+                (Source::Operator, Some(root)) => Root { replaces, ..root },
+                (Source::Operator, None) => self
+                    .root(name)
+                    .into_iter()
+                    .chain([original])
+                    .find(|root| fits(root))
+                    .ok_or_else(refusal)?
+                    .clone(),
+                (_, Some(root)) if root.replaces == replaces || !fits(original) => root,
+                // An image with another root is newer than the deploy.
+                _ => original.clone(),
+            };
+            if root.replaces.is_some() {
+                let AnyUpdate::Listed(manifest) = update else { return Err(refusal()) };
+                manifest.roots.insert(name.clone(), root.clone());
+            }
+            roots.insert(name.clone(), root);
+        }
+        Ok(Versions::new(cluster, roots, files))
+    }
+
+    pub(super) fn root(&self, service: &str) -> Option<&Root> {
+        self.0.get(service).map(|(root, _)| root)
+    }
+
+    /// The index of a service's root, unless that is the image's root.
+    pub(super) fn deployed(&self, service: &str) -> Option<&Entry> {
+        self.root(service).filter(|root| root.replaces.is_some()).map(|root| &root.index)
+    }
+
+    /// The name of the directory in which a service runs.
+    pub(super) fn directory(&self, image: &Versions, service: &str) -> String {
+        match self.0.get(service).zip(image.0.get(service)) {
+            Some(((_, own), (_, original))) if own != original => format!("{service}@{own:016x}"),
+            _ => service.to_owned(),
+        }
+    }
+
+    /// Replaces the starts of the image with those of these roots.
+    pub(super) fn starts(&self, mut starts: Starts) -> Result<Starts, String> {
+        for (name, (root, _)) in &self.0 {
+            starts.insert(name.clone(), Start::from_bytes(&root.start)?);
+        }
+        Ok(starts)
+    }
+
+    pub(crate) fn status(&self) -> BTreeMap<String, ServiceRoot> {
+        let status = |root: &Root| ServiceRoot {
+            settings: api::hash(root.settings),
+            source: api::hash(root.source),
+            deployed: root.replaces.map(|_| api::hash(digest(&root.index.id))),
+        };
+        self.0.iter().map(|(name, (root, _))| (name.clone(), status(root))).collect()
+    }
+}

@@ -1,0 +1,141 @@
+//! Restarts for another version, and trials, on a pair.
+#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
+
+mod pair;
+
+use std::time::Duration;
+
+use kodo_engine::surface::Command;
+use kodo_engine::{GroupId, NodeId};
+use kodo_node::io::{Action, Exit, Input, ServiceId};
+use kodo_node::{Node, Tried, Untried};
+use pair::World;
+
+const WEB: ServiceId = ServiceId(0);
+const LONG: Duration = Duration::from_secs(30);
+
+fn boot(old: &str, new: &str) -> World {
+    let mut world = World::new();
+    world.file = world.file.replace(old, new);
+    world.boot(0);
+    world.boot(1);
+    world.run(LONG);
+    world.acts.clear();
+    world
+}
+
+/// The service 1 starts before the web server, and 2 after it. One failure would move them.
+fn group_of_three() -> World {
+    boot(
+        "[[group]]\nname = \"www\"\nmembers = [\"web\",",
+        "[[service]]\nname = 'db'\nport = 81\n[[service]]\nname = 'front'\nport = 82\n\
+         [[group]]\nname = 'www'\nmigration_threshold = 1\nmembers = ['db', 'web', 'front',",
+    )
+}
+
+fn node(world: &mut World, n: usize) -> &mut Node {
+    world.nodes[n].as_mut().unwrap()
+}
+
+fn try_web(world: &mut World) -> Result<(), Untried> {
+    let cluster = kodo_config::Cluster::parse("", &world.file, &|_, _| Err(String::new())).unwrap();
+    node(world, 0).begin_trial(&[(
+        WEB,
+        &cluster.node("node1").unwrap().supervisor.services[0],
+        true,
+    )])
+}
+
+/// Runs, and returns what the nodes a and b have done to their services and the VIP.
+fn acts(world: &mut World, time: Duration) -> String {
+    world.run(time);
+    let word = |(node, action): (usize, Action)| {
+        let node = ['a', 'b'][node];
+        match action {
+            Action::Spawn(service, _) => Some(format!("{node}+{}", service.0)),
+            Action::Terminate(service) => Some(format!("{node}-{}", service.0)),
+            Action::Bind(..) => Some(format!("{node}+vip")),
+            _ => None,
+        }
+    };
+    Vec::from_iter(world.acts.drain(..).filter_map(word)).join(" ")
+}
+
+#[test]
+fn only_later_services_restart_too() {
+    let world = &mut group_of_three();
+    assert_eq!([try_web(world), try_web(world)], [Ok(()), Err(Untried::Busy)]);
+    assert_eq!(acts(world, Duration::from_secs(3)), "a-2 a-0 a+0 a+2");
+    assert_eq!(node(world, 0).poll_trial(), None);
+    assert_eq!(acts(world, LONG), "");
+    assert_eq!(node(world, 0).poll_trial(), Some(Tried::Passed));
+}
+
+#[test]
+fn crash_on_trial_is_rolled_back_without_a_failover() {
+    for (crashed, rollback) in [(WEB, "a-2 a+0 a+2"), (ServiceId(2), "a-0 a+0 a+2")] {
+        let world = &mut group_of_three();
+        try_web(world).unwrap();
+        acts(world, Duration::from_secs(3));
+        world.give(0, Input::Exited(crashed, Exit::Code(1)));
+        assert!(
+            matches!(node(world, 0).poll_trial(), Some(Tried::Failed(service, _)) if service == crashed)
+        );
+        assert_eq!(acts(world, LONG), rollback);
+        world.give(0, Input::Exited(crashed, Exit::Code(1)));
+        assert!(acts(world, LONG).contains("b+vip"));
+    }
+}
+
+#[test]
+fn move_at_any_time_leaves_no_service_held() {
+    for delay in (0..8).chain([2_000]) {
+        let world = &mut group_of_three();
+        try_web(world).unwrap();
+        world.give(0, Input::Timer);
+        world.run(Duration::from_millis(delay));
+        world.command(0, Command::Move(GroupId(0), NodeId(1), false));
+        acts(world, LONG);
+        world.command(0, Command::Move(GroupId(0), NodeId(0), false));
+        assert!(
+            acts(world, LONG).starts_with("a+1 a+0 a+2") && !node(world, 0).is_deploying(),
+            "{delay}"
+        );
+    }
+}
+
+#[test]
+fn maintenance_refuses_a_trial_and_delays_a_restart() {
+    let world = &mut group_of_three();
+    world.command(0, Command::Maintenance(true));
+    assert_eq!(try_web(world), Err(Untried::Unmanaged));
+    assert!(node(world, 0).outdate(WEB) && !node(world, 1).outdate(WEB));
+    assert_eq!(acts(world, LONG), "");
+    world.command(0, Command::Maintenance(false));
+    assert_eq!(acts(world, LONG), "a-2 a-0 a+0 a+2");
+}
+
+#[test]
+fn active_hot_standby_waits_for_the_other_instance_and_restarts_alone_too() {
+    let world = &mut boot("port = 80", "port = 80\nmode = \"everywhere\"");
+    assert!(node(world, 0).outdate(WEB) && node(world, 1).outdate(WEB));
+    assert_eq!(acts(world, LONG), "b-0 b+0 b+vip a-0 a+0");
+    world.nodes[1] = None;
+    acts(world, LONG);
+    try_web(world).unwrap();
+    assert_eq!(acts(world, Duration::from_secs(3)), "a-0 a+0 a+vip");
+}
+
+#[test]
+fn instances_of_a_clone_restart_in_turn_and_not_for_a_cancelled_trial() {
+    let world = &mut boot(
+        "name = \"www\"\nmembers = [\"web\",",
+        "name = 'all'\nmembers = ['web']\nclones = 2\n[[group]]\nname = 'www'\nmembers = [",
+    );
+    try_web(world).unwrap();
+    world.run(Duration::from_secs(1));
+    node(world, 0).end_trials();
+    assert_eq!(acts(world, LONG), "");
+    assert!(node(world, 0).outdate(WEB) && node(world, 1).outdate(WEB));
+    assert_eq!([acts(world, LONG / 2), acts(world, LONG)], ["a-0 a+0", "b-0 b+0"]);
+}

@@ -1,0 +1,71 @@
+//! The request logs of a proxy, and of the nginx behind it, at rsyslog.
+
+use std::collections::BTreeSet;
+
+use kodo_tests_lab::hosts::{self, Host};
+use kodo_tests_lab::site::curl;
+use kodo_tests_lab::{Desk, PAIR, Story};
+use kodo_tests_receivers::Site;
+
+use crate::sql::SLOW;
+
+const TABLES: &str = r#"[[syslog]]
+host = "192.168.0.5"
+port = 601
+transport = "tcp"
+
+[[proxy]]
+name = "front"
+vip = "vip"
+port = 8080
+request_log = false
+[[proxy.route]]
+server = [{ service = "web" }]
+
+[[group]]"#;
+
+#[test]
+#[ignore = "long"]
+fn rsyslog_gets_each_request_and_its_absence_delays_none() {
+    if let Some(why) = hosts::obstacle() {
+        return kodo_tests_skip::skip(why);
+    }
+    let cluster = PAIR
+        .with(&[
+            ("kind = \"builtin\"", "recipe = \"nginx\"\nmode = \"everywhere\""),
+            ("[[group]]", TABLES),
+        ])
+        .changed();
+    let (story, site) = (Story::sized(cluster, 320), Site::new([192, 168, 0, 5].into()));
+    let host = Host::join(&story.lab, "lan", "monitor", &["192.168.0.5/24"]);
+    let rsyslog = host.enter(|| site.rsyslog(601, "tcp"));
+    let story = story.up();
+    let file = Desk::new("request-log", cluster)
+        .file(&[("log = false", "log = true"), ("recipe =", "request_log = true\nrecipe =")], "");
+    assert_eq!(Desk::kodo(&story, &["apply", "--yes"], &file).code, 0);
+    story.settled();
+    let requests = |query: &str| {
+        let done = host.run(&mut curl(&format!(
+            "-IZ --parallel-max 8 -m5 http://192.168.0.33:8080/?{query}=[1-10000]"
+        )));
+        assert_eq!(String::from_utf8_lossy(&done.stdout).matches("HTTP/1.1 200").count(), 10_000);
+    };
+    requests("first");
+    let lines = rsyslog.wait("?first=", 20_000);
+    let request = |line: &String| {
+        let record: serde_json::Value = serde_json::from_str(line).ok()?;
+        let number = record["msg"].as_str()?.split_once("?first=")?.1.split(' ').next()?;
+        Some(format!("{} {number}", record["app-name"]))
+    };
+    assert_eq!(
+        (lines.len(), BTreeSet::from_iter(lines.iter().filter_map(request)).len()),
+        (20_000, 20_000)
+    );
+
+    drop(rsyslog);
+    let before = story.now();
+    requests(&"second".repeat(10));
+    story.says(&story.serving(SLOW), "lines of the request log were lost", before, SLOW);
+    host.enter(|| site.rsyslog(601, "tcp")).wait("lines of the request log were lost", 1);
+    story.measured();
+}
