@@ -99,7 +99,9 @@ impl Lab {
                 copied.context(format!("cannot copy {}", image.display()))?;
                 ends.disk = Some(disk);
             } else if ends.boot.state_partition.is_some() || !ends.boot.volumes.is_empty() {
-                disk::make(&disk, ends.boot.state_partition.as_deref(), &ends.boot.volumes)?;
+                let state =
+                    ends.boot.state_partition.as_deref().map(|name| (name, options.state_mb));
+                disk::make(&disk, state, &ends.boot.volumes)?;
                 ends.disk = Some(disk);
             }
             let log = place.dir().join(format!("{}.qemu.log", ends.node));

@@ -22,6 +22,8 @@ pub struct Options {
     pub seed: u64,
     /// Memory of each machine in MB.
     pub memory_mb: u32,
+    /// Size of each state partition in MB.
+    pub state_mb: u64,
     /// QEMU's machine type.
     pub machine: String,
     /// The accelerator; `None` to choose by the processor.
@@ -70,6 +72,7 @@ impl Default for Options {
             port: 0,
             seed: 1,
             memory_mb: 128,
+            state_mb: 1,
             machine: "q35".to_owned(),
             accel: None,
             nic_model: NicModel::default(),

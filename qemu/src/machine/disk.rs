@@ -20,13 +20,12 @@ const KIND: [u8; 16] = [
     0xaf, 0x3d, 0xc6, 0x0f, 0x83, 0x84, 0x72, 0x47, 0x8e, 0x79, 0x3d, 0x69, 0xd8, 0x47, 0x7d, 0xe4,
 ];
 
-/// Creates a disk with partitions of these names: a small one, and large ones.
-pub fn make(path: &Path, state: Option<&str>, volumes: &[String]) -> Result<()> {
+/// Creates a disk with partitions of these names. The state partition has so many mebibytes.
+pub fn make(path: &Path, state: Option<(&str, u64)>, volumes: &[String]) -> Result<()> {
     let what = format!("cannot make the disk {}", path.display());
     let mut options = File::options();
     let options = options.read(true).write(true).create(true).truncate(true);
     let mut file = options.open(path).context(&what)?;
-    let state = state.map(|name| (name, 1));
     let volumes = volumes.iter().map(|name| (name.as_str(), VOLUME));
     let partitions: Vec<(&str, u64)> = state.into_iter().chain(volumes).collect();
     // One mebibyte is for the table, and one for its copy at the end.
@@ -54,7 +53,7 @@ pub fn make(path: &Path, state: Option<&str>, volumes: &[String]) -> Result<()> 
 
 /// Creates a disk with one small partition. Returns the arguments that give it to all machines.
 pub(crate) fn shared(path: &Path, partition: &str) -> Result<[String; 4]> {
-    make(path, Some(partition), &[])?;
+    make(path, Some((partition, 1)), &[])?;
     let drive =
         format!("if=none,id=shared,format=raw,cache=unsafe,file={}", super::argv::escape(path));
     Ok(["-drive", &drive, "-device", "virtio-blk-pci,drive=shared,share-rw=on"].map(str::to_owned))
@@ -67,7 +66,7 @@ mod tests {
     #[test]
     fn the_partitions_have_their_names() {
         let file = tempfile::NamedTempFile::new().expect("a file");
-        make(file.path(), Some("kodo-state"), &["data".to_owned()]).expect("made");
+        make(file.path(), Some(("kodo-state", 1)), &["data".to_owned()]).expect("made");
         let found = GPT::find_from(&mut File::open(file.path()).expect("there")).expect("a GPT");
         let used = found.iter().filter(|(_, entry)| entry.is_used());
         let names: Vec<&str> = used.map(|(_, entry)| entry.partition_name.as_str()).collect();

@@ -1,7 +1,7 @@
 /* Serves the bench in a guest, on TCP port 999. The kernel starts it as PID 1, which then becomes the program in $next.
  *
  * A client sends two bytes. "L" gets the memory layout: the name and the mappings of each process, and the kernel's
- * symbols. "F" and the id of IPVS's sync daemon fills IPVS's table, and gets the list of its servers. */
+ * symbols. "M" gets /proc/meminfo. "F" and the id of IPVS's sync daemon fills IPVS's table, and gets the list of its servers. */
 
 #define _GNU_SOURCE
 #include <arpa/inet.h>
@@ -87,6 +87,8 @@ int main(void) {
         if (request[0] == 'F') {
             fill_table(request[1]);
             copy("/proc/net/ip_vs", client);
+        } else if (request[0] == 'M') {
+            copy("/proc/meminfo", client);
         } else {
             send_layout(client);
         }

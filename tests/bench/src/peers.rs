@@ -1,15 +1,18 @@
 //! Compares kodo with a common alternative, keepalived and nginx. Both pairs have the same kernel,
 //! machines, cables, client and faults, and are measured in turn in one run.
 
+pub(crate) mod application;
 pub(crate) mod balancer;
 mod chain;
 pub(crate) mod cost;
+mod debian;
 mod image;
 mod pairs;
 mod profile;
 pub(crate) mod rates;
 mod report;
 mod rows;
+pub(crate) mod transfer;
 mod wrk;
 
 use std::path::Path;
@@ -87,7 +90,7 @@ pub fn run(plan: Comparison<'_>, mut report: impl FnMut(&str)) -> Result<impl Re
     };
     let mut theirs = Side::new(plan.beside.map_or("keepalived", |_| "other kodo"));
     let (mut ours, mut predicted) = (Side::new("kodo"), vec![String::new(); ROWS.len()]);
-    for setup in [Setup::Plain, Setup::List, Setup::Fast, Setup::Routed] {
+    for setup in [Setup::Plain, Setup::Equal, Setup::List, Setup::Fast, Setup::Routed] {
         if plan.chosen(setup).next().is_none() {
             continue;
         }
@@ -102,6 +105,7 @@ pub fn run(plan: Comparison<'_>, mut report: impl FnMut(&str)) -> Result<impl Re
         let file = boot_json(cluster).with_file_name("cluster.toml");
         for (n, row) in plan.chosen(setup) {
             predicted[n] = prediction(&file, row.fault)?;
+            (theirs.stalls[n], ours.stalls[n]) = setup.stalls(&file)?;
         }
         // A story raises this thread's priority. It comes first, so that both pairs run with that.
         let story =
@@ -182,7 +186,7 @@ fn measure(
     };
     match setup {
         Setup::Plain => (side.boot, side.false_alarms) = (Some(boot), false_alarms()),
-        Setup::List | Setup::Routed => {}
+        Setup::Equal | Setup::List | Setup::Routed => {}
         Setup::Fast => side.false_alarms_at_10ms = false_alarms(),
     }
     let crowd = (plan.load > 0).then(|| Host::join(lab, "lan", "crowd", &["192.168.0.51/24"]));

@@ -99,6 +99,17 @@ enum What {
         #[arg(long, value_delimiter = ',', value_parser = bench::SIDES, default_values = bench::SIDES)]
         sides: Vec<String>,
     },
+    /// PostgreSQL on DRBD with a web server, beside Pacemaker and Corosync; needs root
+    Application {
+        /// Rounds, each with all products
+        #[arg(long, default_value_t = 3)]
+        times: usize,
+        /// The products to measure
+        #[arg(long, value_delimiter = ',', value_parser = bench::CLUSTERS, default_values = bench::CLUSTERS)]
+        sides: Vec<String>,
+    },
+    /// Instructions for each MB of a deploy, an export and an update, beside tar over ssh; needs root and ssh
+    Transfer,
     /// Cost of a mirrored volume: writes, takeover, resync, and the stall when the standby dies
     Volumes {
         /// Repetitions of each measurement
@@ -147,6 +158,15 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
         | What::Peers { .. }
         | What::Quiet { .. }
         | What::Volumes { .. } => &machines[..2],
+        What::Application { .. } | What::Transfer => &[
+            Need::StaticLinker,
+            Need::Qemu,
+            Need::Mmdebstrap,
+            Need::Mkfs,
+            Need::SqlClients,
+            Need::Grub,
+            Need::Sbsign,
+        ],
         What::Kernels { .. } => &machines[..],
         What::Gate { .. } | What::Placement { .. } | What::Engine => &[],
     };
@@ -186,6 +206,10 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
             pairs.retain(|pair| !no_proxy || pair != "proxy");
             show("cost", &bench::cost(&pairs, sides, &target().join("node"), progress)?)
         }
+        What::Application { times, ref sides } => {
+            show("application", &bench::application(times, sides, &target(), progress)?)
+        }
+        What::Transfer => show("transfer", &bench::transfer(&target(), progress)?),
         What::Volumes { times } => show("volumes", &bench::volumes(times, progress)),
         What::Gate { rounds } => show("gate", &bench::gate(rounds, progress)?),
         What::Placement { times } => show("placement", &bench::placement(times, progress)),

@@ -4,8 +4,7 @@
 mod pairs;
 mod report;
 
-use std::io::Write as _;
-use std::net::{Ipv4Addr, TcpStream};
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
@@ -114,11 +113,7 @@ impl Run<'_> {
         sleep(WINDOW);
         let (active, begun) = (answered_by(lab, |_| true), lab.now());
         let pid = lab.machine(&active)?.pid.ok_or("the machine is off")?;
-        let own = Ipv4Addr::new(192, 168, 0, if active == "node1" { 18 } else { 19 });
-        let ask = |request: [u8; 2]| {
-            let mut stream = client.enter(|| TcpStream::connect((own, profile::PORT)))?;
-            stream.write_all(&request).and_then(|()| std::io::read_to_string(stream))
-        };
+        let ask = |request| profile::ask(&client, &active, request);
         lab.hold_questions(true);
         let count = |work: &dyn Fn() -> Result<f64>| -> Result<(Counts, f64, f64)> {
             let (before, start) = (self.counter.read(pid)?, Instant::now());

@@ -5,20 +5,22 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
-use std::io::{BufReader, Read as _};
+use std::io::{BufReader, Read as _, Write as _};
+use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use kodo_image::archive::Tree;
 use kodo_program::{Effort, NODE};
 use kodo_qemu::{Accel, Boot, Options};
+use kodo_tests_lab::hosts::Host;
 use kodo_tests_lab::sabotage::{compile, extended};
 use tempfile::TempDir;
 
 use super::Result;
 
 /// The port on which a guest sends its [`Layout`].
-pub(super) const PORT: u16 = 999;
+const PORT: u16 = 999;
 
 /// Instructions, by processor and by the address of their block.
 pub(super) type Counts = BTreeMap<(usize, u64), f64>;
@@ -92,6 +94,13 @@ pub(super) fn with_layout(boot: Boot, init: &str) -> Boot {
         .values_mut()
         .for_each(|node| node.append += &format!(" rdinit=/layout next=/{init}"));
     boot
+}
+
+/// Sends a request to the server of [`with_layout`] on a node of the examples.
+pub(super) fn ask(client: &Host, node: &str, request: [u8; 2]) -> std::io::Result<String> {
+    let address = Ipv4Addr::new(192, 168, 0, if node == "node1" { 18 } else { 19 });
+    let mut stream = client.enter(|| TcpStream::connect((address, PORT)))?;
+    stream.write_all(&request).and_then(|()| std::io::read_to_string(stream))
 }
 
 /// What is at each address of a guest.

@@ -21,6 +21,8 @@ pub(super) struct Side {
     pub(super) false_alarms_at_10ms: Option<[usize; 2]>,
     /// Takeovers by row.
     pub(super) takeovers: [Vec<Takeover>; ROWS.len()],
+    /// By row: the longest stall that its timeouts allow, in milliseconds.
+    pub(super) stalls: [u64; ROWS.len()],
 }
 
 #[derive(Debug, Serialize)]
@@ -84,7 +86,7 @@ impl PeersReport {
         )?;
         writeln!(
             f,
-            "{:<26}{:>18}{:>8}{:>18}{:>8}{:>8}{:>8}",
+            "{:<26}{:>18}{:>8}{:>18}{:>8}{:>8}{:>8}  stall that keepalived, kodo survive",
             "what fails", peer.name, "failed", kodo.name, "failed", "ratio", "aim"
         )?;
         for (n, Row { what, aim, .. }) in self.measured() {
@@ -92,11 +94,13 @@ impl PeersReport {
             let ratio = peer.shown(n, format!("{:.2}", ours.share(&theirs)));
             writeln!(
                 f,
-                "{what:<26}{:>18}{:>8}{:>18}{:>8}{ratio:>8}{aim:>8.2}",
+                "{what:<26}{:>18}{:>8}{:>18}{:>8}{ratio:>8}{aim:>8.2}  {}, {}",
                 peer.shown(n, &theirs),
                 peer.shown(n, peer.failed(n)),
                 ours.to_string(),
                 kodo.failed(n),
+                peer.stalls[n],
+                kodo.stalls[n],
             )?;
         }
         Ok(())

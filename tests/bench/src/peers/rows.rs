@@ -1,12 +1,14 @@
 //! The rows of the comparison: each is one fault on pairs with one setup.
 
+use std::path::Path;
 use std::time::Duration;
 
 use kodo_qemu::{Boot, Lab};
 use kodo_tests_lab::router::{self, ROUTED, Router};
 use kodo_tests_lab::{Cluster, PAIR, Variant};
 
-use super::NO_SERIAL;
+use super::{NO_SERIAL, Result};
+use crate::figures::millis;
 
 /// Makes both pairs do the same work. keepalived does not probe the page, and has no serial line.
 pub(super) const KODO: Variant = &[
@@ -22,6 +24,7 @@ const LIST: Variant = &[
     ("\"192.168.0.33/24\"", "[\"192.168.0.33/24\", \"192.168.1.1-192.168.1.255/24\"]"),
     ("/24", "/22"),
 ];
+const EQUAL: Variant = &[("\n[watchdog]", "\n[timing]\ndeadtime = \"361ms\"\n[watchdog]")];
 const FAST: Variant = &[("profile = \"prompt\"", "profile = \"instant\"")];
 
 /// A fault of the node that serves.
@@ -38,6 +41,8 @@ pub(super) enum Fault {
 pub(super) enum Setup {
     /// One address, and a heartbeat every 100 ms.
     Plain,
+    /// The same, and kodo waits as long for a heartbeat as keepalived does.
+    Equal,
     /// 256 addresses.
     List,
     /// A heartbeat every 10 ms.
@@ -52,10 +57,22 @@ impl Setup {
         Duration::from_millis(if self == Self::Fast { 10 } else { 100 })
     }
 
+    /// The longest stall of the active node, in milliseconds, that keepalived and kodo always survive. It
+    /// may begin just before a heartbeat. `file` is kodo's cluster file.
+    pub(super) fn stalls(self, file: &Path) -> Result<(u64, u64)> {
+        let text = std::fs::read_to_string(file)?;
+        let cluster = kodo_config::Cluster::parse("", &text, &kodo_config::secrets::beside(file));
+        let kodo = cluster.map_err(|_| "not a cluster file")?.timing.survived_stall();
+        // RFC 9568, section 6.1, for a backup of priority 99.
+        let timeout = self.beat() * 3 + self.beat() * (256 - 99) / 256;
+        Ok((millis(timeout.saturating_sub(self.beat())), millis(kodo)))
+    }
+
     /// kodo's pair.
     pub(super) fn cluster(self) -> Cluster {
         let more = match self {
             Self::Plain => &[],
+            Self::Equal => EQUAL,
             Self::List => LIST,
             Self::Fast => FAST,
             Self::Routed => ROUTED,
@@ -68,7 +85,7 @@ impl Setup {
         PAIR.with(match self {
             Self::List => LIST,
             Self::Routed => ROUTED,
-            Self::Plain | Self::Fast => &[],
+            Self::Plain | Self::Equal | Self::Fast => &[],
         })
     }
 
@@ -99,8 +116,9 @@ const fn row(key: &'static str, what: &'static str, setup: Setup, fault: Fault, 
     Row { key, what, setup, fault, aim }
 }
 
-pub(super) const ROWS: [Row; 7] = [
+pub(super) const ROWS: [Row; 8] = [
     row("power", "power of the active node", Setup::Plain, Fault::PowerLoss, 0.55),
+    row("equal", "power, equal timeouts", Setup::Equal, Fault::PowerLoss, 1.0),
     row("cable", "its LAN cable", Setup::Plain, Fault::LanCut, 0.3),
     row("server", "its web server", Setup::Plain, Fault::ServerKilled, 0.6),
     row("move", "nothing: planned move", Setup::Plain, Fault::PlannedMove, 0.3),

@@ -9,7 +9,7 @@ use super::super::wrk::Manner::{self, Close, KeepAlive};
 use super::super::{Result, balancer, image, rows};
 
 /// The names of the pairs.
-pub const PAIRS: [&str; 6] = ["web", "table", "cores", "cores-two-lans", "proxy", "nat"];
+pub const PAIRS: [&str; 7] = ["web", "builtin", "table", "cores", "cores-two-lans", "proxy", "nat"];
 
 const BALANCER: &str = r#"[[balancer]]
 name = "direct"
@@ -21,6 +21,15 @@ server = [{ address = "192.168.0.21" }]
 probe = { kind = "tcp", interval = "2s" }
 
 [[group]]"#;
+
+const NGINX_PAGE: (&str, &str) = (
+    "# files = \"site\"",
+    concat!(
+        "files = '",
+        env!("CARGO_MANIFEST_DIR"),
+        "/../../image/recipes/nginx/overlay/var/www/html'"
+    ),
+);
 
 const NAT: Variant = &[
     ("profile = \"lab\"", "profile = \"prompt\""),
@@ -75,6 +84,17 @@ impl Pair {
             ],
         };
         match name {
+            "builtin" => Pair {
+                cluster: PAIR
+                    .with([&rows::KODO[..3], &rows::KODO[4..], &[NGINX_PAGE]].concat().leak()),
+                peer: |_, beat| image::like(Pair::named("web").cluster, beat),
+                rows: &[(
+                    "a connection to the built-in web server, or to nginx",
+                    Load::Requests((80, Close)),
+                    Some(1.0),
+                )],
+                ..web
+            },
             "table" => Pair {
                 memory_mb: 1024,
                 can_be_tuned: true,

@@ -1,0 +1,256 @@
+//! The instructions of a node for each MB of a deploy, an export and an update, beside tar over ssh.
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::io::{BufRead as _, BufReader, Read as _};
+use std::path::Path;
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+
+use kodo_qemu::{Lab, Options};
+use kodo_tests_lab::hosts::{self, Host};
+use kodo_tests_lab::{Cluster, DATABASE, Desk, PAIR, Story, read};
+use serde::Serialize;
+
+use super::debian::{Debian, SLOW};
+use super::profile::{self, Counter, Counts, Layout};
+use super::{NO_SERIAL, Result};
+use crate::Report;
+
+const MEGABYTES: u8 = 32;
+const IDLE: Duration = Duration::from_secs(5);
+/// Functions that are printed for each transfer.
+const SHOWN: usize = 8;
+const CLUSTER: Cluster = DATABASE.serving(&[80]).with(&[
+    ("name = \"node1\"\n", "name = \"node1\"\nstate_partition = \"kodo-state\"\n"),
+    (
+        "recipe = \"postgresql-volume\"",
+        "command = \"/usr/bin/busybox\"\narguments = [\"httpd\", \"-f\"]\nuser = 1000",
+    ),
+    ("postgresql-17", "busybox"),
+    ("port = 5432", "probe = { kind = \"tcp\", interval = \"3s\" }"),
+    ("\"postgresql\"", "\"web\""),
+]);
+
+#[derive(Debug, Serialize)]
+struct Row {
+    what: &'static str,
+    ssh: f64,
+    kodo: f64,
+    /// The functions with the most instructions.
+    profile: Vec<(String, f64)>,
+}
+
+#[derive(Debug, Serialize)]
+struct TransferReport(Vec<Row>);
+
+/// Counts the instructions of one node, without those that it executes when it is idle.
+struct Meter<'a> {
+    counter: &'a Counter,
+    pid: u32,
+    idle: Counts,
+}
+
+impl<'a> Meter<'a> {
+    fn new(counter: &'a Counter, lab: &Lab, node: &str) -> Result<Meter<'a>> {
+        lab.hold_questions(true);
+        std::thread::sleep(IDLE);
+        let meter = Meter {
+            counter,
+            pid: lab.machine(node)?.pid.ok_or("the machine is off")?,
+            idle: Counts::new(),
+        };
+        let idle = meter.count(|| {
+            std::thread::sleep(IDLE);
+            Ok(IDLE.as_secs_f64())
+        })?;
+        Ok(Meter { idle, ..meter })
+    }
+
+    /// The instructions for each of the units that the work returns.
+    fn count(&self, work: impl FnOnce() -> Result<f64>) -> Result<Counts> {
+        let (before, start) = (self.counter.read(self.pid)?, Instant::now());
+        let (units, seconds) = (work()?, start.elapsed().as_secs_f64());
+        let mut counts = profile::between(&before, &self.counter.read(self.pid)?);
+        self.idle
+            .iter()
+            .for_each(|(place, idle)| *counts.entry(*place).or_default() -= idle * seconds);
+        counts.values_mut().for_each(|count| *count /= units);
+        Ok(counts)
+    }
+}
+
+/// Runs a command that transfers the test file.
+fn transfer(command: &mut Command) -> std::io::Result<f64> {
+    let done = command.output()?;
+    let failure =
+        || std::io::Error::other(format!("{command:?}: {}", String::from_utf8_lossy(&done.stderr)));
+    done.status.success().then_some(MEGABYTES.into()).ok_or_else(failure)
+}
+
+/// Measures all transfers. `target` has the node's compiled programs, and gets a Debian.
+pub fn run(target: &Path, mut progress: impl FnMut(&str)) -> Result<impl Report> {
+    hosts::obstacle().map_or(Ok(()), Err)?;
+    let (counter, home) = (Counter::new()?, tempfile::tempdir()?);
+    let mut data = vec![0; usize::from(MEGABYTES) << 20];
+    std::fs::File::open("/dev/urandom")?.read_exact(&mut data)?;
+    std::fs::create_dir(home.path().join("site"))?;
+    std::fs::write(home.path().join("site/random"), data)?;
+    let hardware = |options: &mut Options| {
+        (options.memory_mb, options.state_mb) = (512, 128);
+        options.probe.connect_only();
+        counter.attach(options);
+    };
+    progress("a deploy and an export");
+    let story =
+        Story::dark_from(CLUSTER, profile::with_layout(read(CLUSTER), "init"), hardware).up();
+    let ([deploy, export], layout) = deploy_and_export(story, &counter, home.path())?;
+    progress("an update");
+    let update = update(&counter, hardware)?;
+    progress("tar over ssh");
+    let mut options = Options::default();
+    hardware(&mut options);
+    let [received, sent] = ssh(&counter, home.path(), target, options)?;
+    let (layout, unknown) = (Layout::parse(&layout, &target.join("node")), Layout::default());
+    let rows = [
+        ("a deploy", received, deploy, &layout),
+        ("an export", sent, export, &layout),
+        ("an update", received, update, &unknown),
+    ];
+    Ok(TransferReport(
+        rows.map(|(what, ssh, counts, layout)| Row {
+            what,
+            ssh,
+            kodo: counts.values().sum(),
+            profile: functions(&counts, layout),
+        })
+        .into(),
+    ))
+}
+
+fn functions(counts: &Counts, layout: &Layout) -> Vec<(String, f64)> {
+    let mut all = BTreeMap::<String, f64>::new();
+    for ((_, address), count) in counts {
+        let (process, function) = layout.name(*address);
+        *all.entry(if process == "kernel" {
+            process.into()
+        } else {
+            format!("{process}: {function}")
+        })
+        .or_default() += count;
+    }
+    let mut all = Vec::from_iter(all);
+    all.sort_by(|(_, one), (_, other)| other.total_cmp(one));
+    all.truncate(SHOWN);
+    all
+}
+
+/// Also returns the node's layout.
+fn deploy_and_export(
+    story: Story,
+    counter: &Counter,
+    home: &Path,
+) -> Result<([Counts; 2], String)> {
+    story.served_by("node1", SLOW);
+    let meter = Meter::new(counter, &story.lab, "node1")?;
+    let files = format!("files = {{ '/site' = '{}/site' }}\nuser =", home.display());
+    let file =
+        Desk::new("transfer", CLUSTER.changed()).file(vec![("user =", &*files.leak())].leak(), "");
+    let kodo = |words: &str| {
+        let words = words
+            .split(' ')
+            .map(|word| if word == "FILE" { file.as_os_str() } else { word.as_ref() });
+        Ok(transfer(story.kodo_command(&[]).args(words).current_dir(home))?)
+    };
+    let deploy = meter.count(|| kodo("apply --yes FILE"))?;
+    kodo("run --cluster FILE web -- busybox dd if=/site/random of=/data/random bs=1M conv=fsync")?;
+    let export = meter.count(|| kodo("volume data export data.tar --cluster FILE"))?;
+    let layout = profile::ask(
+        &Host::join(&story.lab, "lan", "operator", &["192.168.0.50/24"]),
+        "node1",
+        [b'L', 0],
+    )?;
+    story.measured();
+    Ok(([deploy, export], layout))
+}
+
+/// Counts the upload to the standby, by the command's reports of its progress.
+fn update(counter: &Counter, hardware: impl Fn(&mut Options)) -> Result<Counts> {
+    let cluster = PAIR.with(NO_SERIAL);
+    let [old, new] = ["transfer", "transfer-new"].map(|name| kodo_tests_lab::disk(cluster, name));
+    let story = Story::on(cluster, |options| {
+        hardware(options);
+        options.disk_image = Some(old);
+    });
+    let (_, standby) = story.roles(SLOW);
+    let meter = Meter::new(counter, &story.lab, &standby)?;
+    let mut kodo = hosts::Daemon(
+        story
+            .kodo_command(&["update"])
+            .arg(new)
+            .stdout(Stdio::null())
+            .stderr(Stdio::piped())
+            .spawn()?,
+    );
+    let lines = BufReader::new(kodo.0.stderr.take().ok_or("no pipe")?)
+        .lines()
+        .map_while(std::io::Result::ok);
+    let mut reports = lines.filter_map(|line| {
+        let mut numbers = line
+            .split_once(&format!("{standby}: uploaded"))?
+            .1
+            .split(' ')
+            .filter_map(|word| word.parse::<f64>().ok());
+        numbers.next().zip(numbers.next())
+    });
+    let (first, total) = reports.next().ok_or("the update has failed")?;
+    let counts = meter.count(|| {
+        Ok(reports.find(|(done, _)| *done >= total / 2.0).ok_or("the upload has failed")?.0 - first)
+    });
+    story.measured();
+    counts
+}
+
+/// The instructions for each MB that a Debian receives and writes to its disk, and for each that it sends.
+fn ssh(counter: &Counter, home: &Path, target: &Path, options: Options) -> Result<[f64; 2]> {
+    Command::new("ssh-keygen")
+        .args(["-qN", "", "-t", "ed25519", "-f", "key"])
+        .current_dir(home)
+        .status()?;
+    let key = std::fs::read_to_string(home.join("key.pub"))?;
+    let debian = Debian::new(
+        "ssh",
+        vec![("/root/.ssh/authorized_keys", &*key.leak())].leak(),
+        target,
+        options,
+    )?;
+    let (lab, booted) = (&debian.0, debian.0.mark());
+    let client = Host::join(lab, "lan", "operator", &["192.168.0.50/24"]);
+    lab.power_on("node1")?;
+    debian.answered("node1", booted)?;
+    debian.run("node1", "systemctl start ssh && sync")?;
+    let meter = Meter::new(counter, lab, "node1")?;
+    let count = |script: &str| -> Result<f64> {
+        let script = script.replace("SSH", "ssh -F none -i key -o StrictHostKeyChecking=no -o UserKnownHostsFile=hosts root@192.168.0.18");
+        let run = || transfer(Command::new("sh").args(["-c", &script]).current_dir(home));
+        Ok(meter.count(|| Ok(client.enter(run)?))?.values().sum())
+    };
+    Ok([count("tar c site | SSH 'tar x && sync'")?, count("SSH tar c site > site.tar")?])
+}
+
+impl fmt::Display for TransferReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        writeln!(
+            f,
+            "{:<64}{:>8}{:>8}{:>7}",
+            "million instructions for each MB; the aim is 1.2", "ssh", "kodo", "ratio"
+        )?;
+        for Row { what, ssh, kodo, profile } in &self.0 {
+            writeln!(f, "{what:<64}{:>8.1}{:>8.1}{:>7.2}", ssh / 1e6, kodo / 1e6, kodo / ssh)?;
+            for (function, count) in profile {
+                writeln!(f, "  {function:<70.68}{:>8.1}", count / 1e6)?;
+            }
+        }
+        Ok(())
+    }
+}
