@@ -1,7 +1,7 @@
 //! `kodo apply` with new versions of a container image, which umoci builds.
 
 use std::process::{Child, Stdio};
-use std::time::Instant;
+use std::time::{Duration, Instant};
 
 use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::load::Requests;
@@ -39,6 +39,8 @@ impl Shop {
             .changed();
         let story = Story::dark_on(cluster, |options| {
             (options.memory_mb, options.state_mb) = (memory_mb, 16);
+            // The load has its own client.
+            options.probe.every = Duration::from_millis(250);
         });
         story.lab.power_on_all().expect("power");
         story.serving(2 * SLOW);
