@@ -1,8 +1,8 @@
 //! Assembles the image: one initramfs for all nodes of the cluster, made of several archives. The
 //! first depends only on the kernel's version (modules and firmware). The second depends on the
-//! cluster and the program. Each of the others is the root of one service. Only the first is cached
-//! in packed form, by its content, so a rebuild does not pack it again. The others may hold
-//! secrets.
+//! cluster, and the third has kodo's programs. Each of the others is the root of one service. Only the
+//! first and the third are cached in packed form, by their content, so a rebuild does not pack them
+//! again. The others may hold secrets.
 
 use std::path::{Path, PathBuf};
 
@@ -32,9 +32,9 @@ use crate::report::Line;
 use crate::userland::Userland;
 use crate::{firmware, microcode, root, sbom};
 
-/// Compression level. Modules are packed once per kernel version, so they get the highest,
-/// except in a quick build. The node's part is packed at every build.
-const MODULES_LEVEL: i32 = 19;
+/// Compression level. Modules and kodo's programs are packed once for each version, so they get the
+/// highest, except in a quick build. The rest is packed at every build.
+const CACHED_LEVEL: i32 = 19;
 const NODE_LEVEL: i32 = 12;
 /// Size limit of the image without kernel modules, in bytes.
 const NODE_BUDGET: u64 = 8_000_000;
@@ -158,11 +158,12 @@ fn assemble(
         return Err(firmware::missing(&lacks.firmware));
     }
     let microcode = microcode::tree(request.plan.image.microcode, repository, progress)?;
-    let mut node = node_tree(&request.plan, &roots);
+    let node = node_tree(&request.plan, &roots);
+    let mut binaries = Tree::default();
     let mut program_sizes = Vec::new();
     for ((path, program), bytes) in paths.into_iter().zip(&programs).zip(compiled(progress)?) {
         program_sizes.push(Line::new(&format!("  of that, {path}"), bytes.len() as u64));
-        node.file(path.trim_start_matches('/'), 0o755, bytes, program.file_name());
+        binaries.file(path.trim_start_matches('/'), 0o755, bytes, program.file_name());
     }
     let services = roots
         .iter()
@@ -174,14 +175,14 @@ fn assemble(
         false => None,
     };
     let keys = request.plan.enrolled.then(|| keys_tree(&request.plan));
-    let trees = [&modules, &node].into_iter().chain(&services);
+    let trees = [&modules, &node, &binaries].into_iter().chain(&services);
     // The keys come last, because the files for network boot end before them.
     let own = tools.as_ref().map(|(tree, _)| tree);
     let trees: Vec<&Tree> = trees.chain(own).chain(&boot).chain(&keys).collect();
 
     progress.begin("pack the initramfs", None);
     let is_quick = matches!(request.programs, Programs::Checkout(_, Effort::Quick));
-    let level = if is_quick { NODE_LEVEL } else { MODULES_LEVEL };
+    let level = if is_quick { NODE_LEVEL } else { CACHED_LEVEL };
     let on_disk_packed = match &on_disk {
         Some(tree) => Some(packed_in_cache(&tree.to_cpio()?, level, cache)?),
         None => None,
@@ -190,7 +191,8 @@ fn assemble(
     for (position, tree) in trees.iter().enumerate() {
         let archive = tree.to_cpio()?;
         packed.push(match position {
-            0 => packed_in_cache(&archive, level, cache)?,
+            // The modules and the binaries
+            0 | 2 => packed_in_cache(&archive, level, cache)?,
             _ => pack(&archive, NODE_LEVEL)?,
         });
         plain.push(archive);
@@ -247,12 +249,12 @@ fn assemble(
         Line::new(UNPACKED, modules.size()),
         Line {
             budget: Some(NODE_BUDGET + own_files),
-            ..Line::new("everything else, packed", bytes(&packed[1]))
+            ..Line::new("everything else, packed", bytes(&packed[1]) + bytes(&packed[2]))
         },
-        Line::new(UNPACKED, node.size()),
+        Line::new(UNPACKED, node.size() + binaries.size()),
     ];
     report.extend(program_sizes);
-    for ((root, tree), packed) in roots.iter().zip(&services).zip(&packed[2..]) {
+    for ((root, tree), packed) in roots.iter().zip(&services).zip(&packed[3..]) {
         let what = format!("service {}, packed", root.name);
         report.push(Line::new(&what, bytes(packed)));
         report.push(Line::new(UNPACKED, tree.size()));
@@ -260,7 +262,7 @@ fn assemble(
     if let Some((tree, _)) = &tools {
         report.push(Line::new(
             "programs for volumes, filter, BGP, packed",
-            bytes(&packed[2 + services.len()]),
+            bytes(&packed[3 + services.len()]),
         ));
         report.push(Line::new(UNPACKED, tree.size()));
     }
