@@ -59,12 +59,9 @@ impl Next<'_> {
             }
             let index = self.versions.deployed(name).cloned();
             let has_own_root = directory != *name || index.is_some();
-            if service.files.is_none()
-                && !service.has_check()
-                && !has_own_root
-                && !is_new_version
-                && !(service.is_deployable() && self.restarts(name))
-            {
+            let is_deployed =
+                has_own_root || is_new_version || (service.is_deployable() && self.restarts(name));
+            if service.files.is_none() && !service.has_check() && !is_deployed {
                 continue;
             }
             let is_redefined = is_new_version
