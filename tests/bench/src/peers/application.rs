@@ -139,7 +139,7 @@ pub fn run(
     let mut report = ApplicationReport::default();
     let pairs: [&dyn Manager; 3] = [&story, &debian("tuned")?, &debian("pacemaker")?];
     let clients = pairs.map(|pair| Host::join(pair.lab(), "lan", "writer", &["192.168.0.50/24"]));
-    for round in 1..=times {
+    let measured = (1..=times).try_for_each(|round| -> Result<()> {
         for (at, side) in CLUSTERS
             .into_iter()
             .enumerate()
@@ -148,9 +148,10 @@ pub fn run(
             progress(&format!("{side}, {round} of {times}"));
             report.0[at].push(measure(pairs[at], &clients[at], round == 1)?);
         }
-    }
+        Ok(())
+    });
     story.measured();
-    Ok(report)
+    measured.map(|()| report)
 }
 
 /// Boots a pair, takes the figures of [`ROWS`], and switches it off.
