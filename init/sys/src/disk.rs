@@ -21,7 +21,7 @@ use crate::Result;
 pub const PAGE: usize = 4096;
 
 /// One page, aligned for direct I/O.
-#[derive(Clone)]
+#[derive(Clone, PartialEq, Eq)]
 #[repr(C, align(4096))]
 pub struct Page(pub [u8; PAGE]);
 

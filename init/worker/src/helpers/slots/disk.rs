@@ -159,13 +159,12 @@ impl BootDisk {
         let first = u32::try_from(at / PAGE as u64).unwrap_or(u32::MAX);
         let wrong = |error: std::io::Error| format!("cannot write to {name}: {error}");
         slot.write_all(first, pages).map_err(wrong)?;
-        for (number, page) in (first..).zip(pages) {
-            if slot.read(number).map_err(wrong)?.0 != page.0 {
-                return Err(format!(
-                    "{name} returns other data than was written: replace the disk"
-                )
-                .into());
-            }
+        let mut stored = vec![Page::new(); pages.len()];
+        slot.read_all(first, &mut stored).map_err(wrong)?;
+        if stored != pages {
+            return Err(
+                format!("{name} returns other data than was written: replace the disk").into()
+            );
         }
         Ok(())
     }
