@@ -146,7 +146,9 @@ pub fn run(
             .filter(|(_, side)| sides.iter().any(|name| name == side))
         {
             progress(&format!("{side}, {round} of {times}"));
-            report.0[at].push(measure(pairs[at], &clients[at], round == 1)?);
+            let figures = measure(pairs[at], &clients[at], round == 1)?;
+            progress(&format!("{side}: {figures:?}"));
+            report.0[at].push(figures);
         }
         Ok(())
     });

@@ -1,4 +1,7 @@
 //! The instructions of a node for each MB of a deploy, an export and an update, beside tar over ssh.
+//!
+//! Use QEMU 10 or later. An older one lacks the SHA instructions of current processors, or counts each byte of
+//! a copy as an instruction. QEMU 10 shares translated code between processes, so the profile mixes up their names.
 
 use std::collections::BTreeMap;
 use std::fmt;
