@@ -36,6 +36,7 @@ use crate::{firmware, microcode, root, sbom};
 /// highest, except in a quick build. The rest is packed at every build.
 const CACHED_LEVEL: i32 = 19;
 const NODE_LEVEL: i32 = 12;
+const QUICK_LEVEL: i32 = 1;
 /// Size limit of the image without kernel modules, in bytes.
 const NODE_BUDGET: u64 = 8_000_000;
 
@@ -182,7 +183,7 @@ fn assemble(
 
     progress.begin("pack the initramfs", None);
     let is_quick = matches!(request.programs, Programs::Checkout(_, Effort::Quick));
-    let level = if is_quick { NODE_LEVEL } else { CACHED_LEVEL };
+    let level = if is_quick { QUICK_LEVEL } else { CACHED_LEVEL };
     let on_disk_packed = match &on_disk {
         Some(tree) => Some(packed_in_cache(&tree.to_cpio()?, level, cache)?),
         None => None,
@@ -248,7 +249,7 @@ fn assemble(
         Line::new("modules and firmware, packed", bytes(&packed[0])),
         Line::new(UNPACKED, modules.size()),
         Line {
-            budget: Some(NODE_BUDGET + own_files),
+            budget: (!is_quick).then_some(NODE_BUDGET + own_files),
             ..Line::new("everything else, packed", bytes(&packed[1]) + bytes(&packed[2]))
         },
         Line::new(UNPACKED, node.size() + binaries.size()),
