@@ -76,6 +76,11 @@ impl Sample {
         })
     }
 
+    /// The number of its connections, with those in TIME_WAIT.
+    pub(super) fn sockets(&self) -> u32 {
+        self.connections.len().try_into().unwrap_or(u32::MAX)
+    }
+
     /// Finds the connection whose socket has this cookie.
     fn find(&self, cookie: u64) -> Option<&Socket> {
         let at =

@@ -24,6 +24,10 @@ use crate::helpers::Index;
 const WINDOW: Duration = Duration::from_millis(250);
 /// An older sample is from before the present trouble, if the health check runs as often as usual.
 const RECENT: Duration = Duration::from_secs(4);
+/// The finding that a service serves stands so long for each of its sockets, up to a limit. Listing them after
+/// each failed check would take the processor from a busy service, and so make further checks fail.
+const VALID_PER_SOCKET: Duration = Duration::from_millis(1);
+const VALID_AT_MOST: Duration = Duration::from_secs(3);
 /// Interval of the measurements.
 const MEASURE: Duration = Duration::from_secs(5);
 
@@ -58,8 +62,8 @@ struct Examiner {
     pid1: Link,
     tree: Tree,
     subjects: Vec<Subject>,
-    /// The newest sample of each service, and its processor time when it last served.
-    last: Vec<(ServiceId, Sample, Duration)>,
+    /// The newest sample of each service, its processor time when it last served, and the finding.
+    last: Vec<(ServiceId, Sample, Duration, Finding)>,
 }
 
 impl Examiner {
@@ -92,7 +96,7 @@ impl Examiner {
                 is_loaded = true;
                 let _ = Index::of_this_kernel().load_with_dependencies("tcp_diag");
             }
-            self.last.retain(|(_, sample, _)| now < sample.at + RECENT);
+            self.last.retain(|(_, sample, ..)| now < sample.at + RECENT);
             // If the process that runs the checks is stopped, their failures prove nothing about
             // the services. PID 1 restarts that process.
             wanted.retain(|_| !threads::of(&self.tree.checks()).contains(&Doing::Stopped));
@@ -121,8 +125,15 @@ impl Examiner {
         let subject = self.subjects.get(usize::from(id.0)).ok_or(std::io::ErrorKind::NotFound)?;
         let sample = || Sample::take(&subject.cgroup, &self.tree.checks(), subject.user);
         let last = self.last.iter().position(|(other, ..)| *other == id);
+        if let Some((_, sample, _, finding @ Finding::Serving { .. })) =
+            last.map(|at| &self.last[at])
+            && clock::boottime()
+                < sample.at + (VALID_PER_SOCKET * sample.sockets()).min(VALID_AT_MOST)
+        {
+            return Ok(*finding);
+        }
         let (before, served) = match last.map(|at| self.last.swap_remove(at)) {
-            Some((_, sample, served)) => (sample, served),
+            Some((_, sample, served, _)) => (sample, served),
             None => {
                 let first = sample()?;
                 let used = first.used;
@@ -134,7 +145,7 @@ impl Examiner {
         let finding = judge(symptom, &before, &after, after.used.saturating_sub(served));
         let is_fruitless = matches!(finding, Finding::Starved | Finding::Spinning);
         let served = if is_fruitless { served } else { after.used };
-        self.last.push((id, after, served));
+        self.last.push((id, after, served, finding));
         Ok(finding)
     }
 
