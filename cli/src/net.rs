@@ -1,6 +1,6 @@
 //! `kodo net`: a node's links, addresses, routes and neighbours.
 
-use kodo_api::{Net, NetLink};
+use kodo_api::{Net, NetLink, NicSettings};
 
 use crate::table::table;
 
@@ -31,13 +31,40 @@ pub(crate) fn show(node: &str, net: &Net) -> String {
         ])
     });
     format!(
-        "{node}\n\nLINKS\n{links}{}\nADDRESSES\n{}\nROUTES\n{}\nNEIGHBOURS\n{}{}",
+        "{node}\n\nLINKS\n{links}{}{}\nADDRESSES\n{}\nROUTES\n{}\nNEIGHBOURS\n{}{}",
+        settings(net),
         queues(&net.links),
         table(addresses),
         table(routes),
         table(shortened(neighbours.collect(), NEIGHBOURS).into_iter()),
         peerings(node, &net.bgp)
     )
+}
+
+/// The link settings of each NIC, and the kernel's parameters. Older nodes report neither.
+fn settings(net: &Net) -> String {
+    let switch = |on: Option<bool>| on.map(|on| if on { "on" } else { "off" }.to_owned());
+    let rows = net.links.iter().filter_map(|link| {
+        let NicSettings { speed, autoneg, fec, pause, offloads } = link.settings.clone()?;
+        let cells = [
+            Some(link.name.clone()),
+            speed.map(|speed| speed.to_string()),
+            switch(autoneg),
+            fec,
+            switch(pause),
+            Some(offloads.join(" ")),
+        ];
+        Some(cells.map(|cell| cell.unwrap_or_else(|| "-".to_owned())).to_vec())
+    });
+    let head =
+        ["name", "Mbit/s", "autoneg", "FEC", "pause", "offloads"].map(str::to_owned).to_vec();
+    match net.command_line.as_str() {
+        "" => String::new(),
+        line => format!(
+            "\nSETTINGS\n{}kernel parameters: {line}\n",
+            table([head].into_iter().chain(rows))
+        ),
+    }
 }
 
 /// The table of the processors that handle each NIC's packets. Older nodes report none.

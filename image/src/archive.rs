@@ -313,6 +313,12 @@ impl Tree {
     }
 }
 
+/// Compresses an archive for the initramfs.
+pub(crate) fn pack(archive: &[u8], level: i32) -> Result<Vec<u8>> {
+    zstd::encode_all(archive, level)
+        .map_err(|error| Error::new("cannot pack the initramfs").because(error))
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

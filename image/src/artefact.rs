@@ -3,7 +3,8 @@
 //! servers: fields are only ever added. These files must not hold secrets: every process of the
 //! node can read the command line.
 
-use kodo_config::cluster::Console;
+use kodo_config::cluster::Image;
+use kodo_settings::image::PREEMPTION;
 use serde::{Deserialize, Serialize};
 use std::collections::BTreeMap;
 
@@ -166,18 +167,24 @@ pub(crate) struct BootSerial {
 /// - Without full preemption, a heartbeat waits for whatever the kernel does for another process,
 ///   such as loading a module or closing thousands of sockets.
 /// - A node that boots others keeps its initramfs for them.
-pub(crate) fn append(node: Option<&str>, console: Console, starts_others: bool) -> String {
+pub(crate) fn append(node: Option<&str>, image: &Image, starts_others: bool) -> String {
     let name = node.map(|name| format!("kodo.node={name}"));
-    let consoles = format!("console=tty0 console={console}");
+    let consoles = format!("console=tty0 console={}", image.console);
     let words = [
         Some(consoles.as_str()),
         name.as_deref(),
         Some("panic=1 oops=panic softlockup_panic=1 nmi_watchdog=panic"),
         Some("loglevel=4 cryptomgr.notests lsm=lockdown,yama,landlock"),
-        Some("transparent_hugepage=madvise preempt=full"),
+        Some("transparent_hugepage=madvise"),
+        Some(PREEMPTION),
         starts_others.then_some("retain_initrd"),
     ];
-    words.into_iter().flatten().collect::<Vec<_>>().join(" ")
+    words
+        .into_iter()
+        .flatten()
+        .chain(image.kernel_parameters.iter().map(String::as_str))
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 /// The iPXE script. It fetches the files from the place of the script itself.
@@ -291,7 +298,8 @@ mod tests {
 
     #[test]
     fn loaders_get_the_same_line() {
-        let append = append(Some("node2"), Console { port: 1, baud: 57_600 }, false);
+        let console = kodo_config::cluster::Console { port: 1, baud: 57_600 };
+        let append = append(Some("node2"), &Image { console, ..Image::default() }, false);
         assert!(append.starts_with("console=tty0 console=ttyS1,57600 "));
         assert!(append.contains("kodo.node=node2") && append.contains("panic=1"));
         let (ipxe, grub) = (ipxe("web", "node2", &append), grub("web", "node2", &append));

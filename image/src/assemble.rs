@@ -6,6 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
+use kodo_config::cluster::Image;
 use kodo_config::start::{BOOT, DIRECTORY};
 use kodo_program::{ACME, Effort, INIT, NOTIFY, WORKER};
 use kodo_settings::image;
@@ -13,7 +14,7 @@ use serde::Serialize;
 use sha2::{Digest, Sha256};
 
 use crate::apt::{Lock, Repository};
-use crate::archive::Tree;
+use crate::archive::{Tree, pack};
 use crate::artefact::{self, Boot, BootForm, BootNode, name};
 use crate::cache::{Cache, make_directory, read, write};
 use crate::deploy::Deploy;
@@ -125,9 +126,15 @@ fn assemble(
     forget(&request.out)?;
     let mut manifest = Manifest::parse(MANIFEST)?;
     let disks = std::mem::take(&mut manifest.disks);
-    manifest
-        .modules
-        .extend(request.plan.modules.iter().chain(&request.plan.image.modules).cloned());
+    manifest.modules.extend(
+        request
+            .plan
+            .modules
+            .iter()
+            .chain(&request.plan.image.modules)
+            .chain(&request.plan.image.watchdog_driver)
+            .cloned(),
+    );
     if request.plan.has_usb_serial() {
         manifest.modules.append(&mut manifest.usb_serial);
     }
@@ -139,6 +146,7 @@ fn assemble(
         manifest.modules.extend(disks.iter().cloned());
     }
     let kernel = kernel::fetch(&request.kernel, repository, progress)?;
+    check_modules(&request.plan.image, &Library::open(&kernel.modules())?, progress)?;
     let what = "gather kernel modules";
     let (modules, mut lacks) =
         modules_tree(what, &kernel, &manifest, &request.plan, repository, progress)?;
@@ -291,6 +299,17 @@ fn assemble(
     Ok(Built { boot: out(name::BOOT), report, memory, untested })
 }
 
+/// Checks the watchdog's driver and the module parameters of the cluster file against the kernel.
+fn check_modules(image: &Image, library: &Library, progress: &mut dyn Progress) -> Result<()> {
+    for word in &image.kernel_parameters {
+        if !library.check_parameter(word)? {
+            progress
+                .note(&format!("`{word}` names no module of this kernel, and may have no effect"));
+        }
+    }
+    image.watchdog_driver.iter().try_for_each(|driver| library.check_watchdog(driver))
+}
+
 /// Firmware and modules that the image lacks.
 struct Lacks {
     /// Missing packages, with the drivers that need them.
@@ -335,6 +354,7 @@ fn modules_tree(
     progress.begin(what, None);
     let mut selection = Library::open(&kernel.modules())?.select(&manifest.modules)?;
     selection.load_at_boot(&plan.image.modules);
+    selection.watchdog.clone_from(&plan.image.watchdog_driver);
     progress.end(&format!("{} modules", selection.modules.len()));
     let base = format!("lib/modules/{}", kernel.release);
     let origin = format!("{} {}", kernel.origin.package, kernel.origin.version);
@@ -486,11 +506,6 @@ fn packed_in_cache(archive: &[u8], level: i32, cache: &Cache) -> Result<Vec<u8>>
         Ok(file)
     });
     read(&packed?)
-}
-
-fn pack(archive: &[u8], level: i32) -> Result<Vec<u8>> {
-    zstd::encode_all(archive, level)
-        .map_err(|error| Error::new("cannot pack the initramfs").because(error))
 }
 
 fn write_json(path: &Path, value: &impl Serialize) -> Result<()> {

@@ -16,6 +16,8 @@ pub(crate) struct ModInfo {
     pub(crate) pre: Vec<String>,
     /// Firmware files that it may request, relative to /lib/firmware.
     pub(crate) firmware: Vec<String>,
+    /// The names of its parameters.
+    pub(crate) parameters: std::collections::BTreeSet<String>,
 }
 
 /// The normal form of a module name. File names have `-` where the kernel has `_`.
@@ -39,6 +41,7 @@ pub(crate) fn read(elf: &[u8]) -> Result<ModInfo> {
                 let names = value.split(',').filter(|name| !name.is_empty());
                 info.depends.extend(names.map(normal));
             }
+            "parm" | "parmtype" => info.parameters.extend(value.split(':').next().map(normal)),
             "softdep" => info.pre.extend(pre_of(value)),
             "firmware" => info.firmware.push(value.to_owned()),
             _ => {}

@@ -9,6 +9,7 @@
 //! dep MODULE DEP...        all modules to load first, in this order
 //! alias PATTERN MODULE     shell pattern over MODALIAS strings
 //! load MODULE              load it at boot, because no device selects it
+//! watchdog MODULE          the driver that the cluster file has chosen
 //! builtin MODULE           a wanted module that is built into the kernel
 //! ```
 //!
@@ -112,6 +113,8 @@ pub(crate) struct Selection {
     pub(crate) missing: Vec<String>,
     /// Modules to load at boot.
     always: Vec<String>,
+    /// The chosen driver of the watchdog.
+    pub(crate) watchdog: Option<String>,
 }
 
 /// One kernel's modules on disk.
@@ -150,7 +153,8 @@ impl Library {
                     let files = library.builtin.entry(normal(module)).or_default();
                     files.push(value.to_owned());
                 }
-                _ => {}
+                Some((module, _)) => _ = library.builtin.entry(normal(module)).or_default(),
+                None => {}
             }
         }
         Ok(library)
@@ -186,6 +190,34 @@ impl Library {
             }
         }
         Ok(selection)
+    }
+
+    /// Refuses a module parameter that the kernel would ignore. Returns whether the word may have any effect.
+    pub(crate) fn check_parameter(&self, word: &str) -> Result<bool> {
+        let name = normal(word.split('=').next().unwrap_or_default());
+        let Some((module, parameter)) = name.split_once('.') else { return Ok(true) };
+        let Some(file) = self.paths.get(module) else {
+            return Ok(self.builtin.contains_key(module));
+        };
+        let known = read_module(file)?.1.parameters;
+        if known.contains(parameter) || ["async_probe", "dyndbg"].contains(&parameter) {
+            return Ok(true);
+        }
+        let known = if known.is_empty() { "none".into() } else { Vec::from_iter(known).join(", ") };
+        Err(Error::new(format!("the module {module} has no parameter {parameter}")).next(format!(
+            "correct `kernel_parameters` in the cluster file. The module has: {known}"
+        )))
+    }
+
+    /// Refuses a name that is not the loadable driver of a watchdog.
+    pub(crate) fn check_watchdog(&self, driver: &str) -> Result<()> {
+        let path = self.paths.get(driver).and_then(|path| path.strip_prefix(&self.root).ok());
+        match path.is_some_and(|path| path.to_string_lossy().contains("watchdog")) {
+            true => Ok(()),
+            false => Err(Error::new(format!("this kernel has no watchdog module {driver}")).next(
+                "correct `driver` in `[watchdog]`: docs/hardware.md lists those of Debian's kernel",
+            )),
+        }
     }
 
     /// The module that satisfies a soft dependency. `None` if it is built in, or does not exist.
@@ -278,6 +310,9 @@ impl Selection {
         }
         for name in &self.always {
             let _ = writeln!(text, "load {name}");
+        }
+        if let Some(name) = &self.watchdog {
+            let _ = writeln!(text, "watchdog {name}");
         }
         for name in self.builtin.keys() {
             let _ = writeln!(text, "builtin {name}");
@@ -446,10 +481,10 @@ mod tests {
         let page = include_str!("../../docs/hardware.md");
         let rows = page.lines().filter_map(|line| line.strip_prefix("| `"));
         let rows: Vec<_> =
-            rows.filter_map(|row| row.strip_suffix(" |")?.split_once("` | ")).collect();
+            rows.filter_map(|row| row.rsplit_once(" | ")?.0.split_once("` | ")).collect();
         let wanted: Vec<_> = described(MANIFEST).collect();
         for (module, drives) in &wanted {
-            println!("| `{module}` | {drives} |");
+            println!("| `{module}` | {drives} | no |");
         }
         assert_eq!(rows, wanted, "docs/hardware.md lacks a line that is printed above");
     }

@@ -92,12 +92,12 @@ impl Plan {
     /// The kernel's command line for one node, or for all.
     pub(crate) fn append(&self, node: Option<&str>) -> String {
         // An initramfs that holds the keys must not be served to other machines.
-        artefact::append(node, self.image.console, self.starts_others && !self.enrolled)
+        artefact::append(node, &self.image, self.starts_others && !self.enrolled)
     }
 
     /// The same for machines that boot over the network.
     pub(crate) fn network_append(&self) -> String {
-        artefact::append(None, self.image.console, self.starts_others)
+        artefact::append(None, &self.image, self.starts_others)
     }
 
     /// Whether a heartbeat link uses a USB adapter.

@@ -13,7 +13,7 @@ use crate::Result;
 
 const MONITORS: &str = "snmp snmptrapd mrtg smitools rsyslog rsyslog-gnutls python3-aiosmtpd chrony prometheus \
      prometheus-alertmanager libfaketime dnsmasq-base vsftpd pebble lego nftables nmap frr bird2 iputils-ping \
-     tcpdump tshark iptables";
+     tcpdump tshark iptables ipxe";
 
 /// A requirement of a command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -8,7 +8,7 @@ use super::bench::{Bench, Outcome, order, status};
 use crate::apply::nodes::Node;
 use crate::show::span;
 
-pub(super) const WATCHDOG_ADVICE: &str = "turn the watchdog on in the firmware or the BMC, or add its driver to `modules` in [cluster]; \
+pub(super) const WATCHDOG_ADVICE: &str = "turn the watchdog on in the firmware or the BMC, or name another `driver` in [watchdog], such as \"ipmi_watchdog\"; \
     a virtual machine needs a watchdog device whose action is a reset";
 /// Time that a boot after a hang may take beyond twice that after a panic.
 const MARGIN: Duration = Duration::from_secs(20);

@@ -1,15 +1,18 @@
-//! `kodo timeline`: one failover, told by the events of all nodes.
+//! `kodo timeline`: one failover, told by the events of all nodes, and the latest unplanned reboots.
 
 use std::fmt::Write as _;
 
 use clap::Args;
-use kodo_api::{EventKind, Failover};
+use kodo_api::{Event, EventKind, Failover};
 
 use super::{events, printable};
 use crate::access::Access;
 use crate::exit::Error;
 use crate::show;
 use crate::terminal::print;
+
+/// Unplanned reboots that are shown.
+const REBOOTS: usize = 5;
 
 /// Arguments of `kodo timeline`.
 #[derive(Debug, Args)]
@@ -30,16 +33,17 @@ pub(crate) fn run(asked: &Timeline, access: &Access) -> Result<(), Error> {
     let all: Vec<_> = Failover::all(&events).filter(is_meant).collect();
     let of = asked.group.as_ref().map(|group| format!(" of {group:?}")).unwrap_or_default();
     let Some(failover) = all.get(asked.back) else {
-        return print(&match all.len() {
+        let lack = match all.len() {
             0 => format!("The nodes' events contain no failover{of}.\n"),
             count => format!("The nodes' events contain only {count} failovers{of}.\n"),
-        });
+        };
+        return print(&(lack + &reboots(&events)));
     };
     let earlier = match all.len() - asked.back - 1 {
         0 => String::new(),
         count => format!("\nEarlier failovers: {count}. Next: --back {}\n", asked.back + 1),
     };
-    print(&(describe(failover) + &earlier))
+    print(&(describe(failover) + &reboots(&events) + &earlier))
 }
 
 /// Formats a failover: a headline, then each event with the time since the failover began.
@@ -61,5 +65,21 @@ fn describe(failover: &Failover) -> String {
         row(*time_ms, to, &format!("the last heartbeat of {from} arrives"));
     }
     events.iter().for_each(|event| row(event.time_ms, &event.node, &event.text));
+    text
+}
+
+fn reboots(events: &[Event]) -> String {
+    let all =
+        Vec::from_iter(events.iter().filter(|event| event.kind == EventKind::UnplannedReboot));
+    let mut text = String::from(if all.is_empty() { "" } else { "\n" });
+    for event in &all[all.len().saturating_sub(REBOOTS)..] {
+        let _ = writeln!(
+            text,
+            "{}  {}  {}",
+            show::time_of_day(event.time_ms),
+            event.node,
+            printable(&event.text)
+        );
+    }
     text
 }

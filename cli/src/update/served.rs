@@ -7,7 +7,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use kodo_boot_server::Slots;
+use kodo_boot_server::{IPXE, Slots};
 
 use crate::boot_server::network_files;
 use crate::exit::Error;
@@ -61,6 +61,10 @@ impl Server {
                 return Ok(());
             }
             fs::create_dir_all(&other)?;
+            // An older release has no script to replace this one.
+            if other.join(IPXE).exists() && !self.new.join(IPXE).exists() {
+                fs::remove_file(other.join(IPXE))?;
+            }
             for file in self.differing(&other)? {
                 fs::copy(self.new.join(&file), other.join(&file))?;
             }

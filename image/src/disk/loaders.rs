@@ -89,6 +89,11 @@ pub(super) fn script(place: &str, append: &str) -> String {
     format!("linux {place}/vmlinuz {append}\ninitrd {place}/initrd\nboot\nreboot\n")
 }
 
+/// iPXE's script for network boot, with the files beside it.
+pub(super) fn ipxe_script(append: &str) -> String {
+    format!("#!ipxe\nkernel vmlinuz initrd=initrd {append}\ninitrd initrd\nboot\n")
+}
+
 /// Assembles GRUB for BIOS with these modules and this first script.
 fn grub(
     parts: &Path,

@@ -28,11 +28,12 @@ use std::path::Path;
 
 use fat::{Entry, Volume};
 use kodo_config::cluster::Console;
-use kodo_sealed::slot::{Label, PARAMETER, PLACE, SERVED};
+use kodo_sealed::slot::{Label, PARAMETER, PLACE};
 use sha2::{Digest, Sha256};
 use tables::{Kind, Partition};
 
 use crate::apt::Repository;
+use crate::archive::{Tree, pack};
 use crate::artefact::name;
 use crate::cache::{Cache, make_directory, read};
 use crate::error::{Error, Result};
@@ -84,6 +85,7 @@ impl Disk {
         let kernel = read(&out.join(name::KERNEL))?;
         let digest = Sha256::new().chain_update(&kernel).chain_update(initrd);
         let image = &hex(&digest.finalize())[..16];
+        let (initrd, served) = (&named(initrd, image)?, named(served, image)?);
         let append = format!("{} {PARAMETER}={image}", plan.append(None));
         let uki = uki::join(&loaders.stub, &append, &kernel, initrd)?;
         let bios = uki.bios(&append);
@@ -137,14 +139,12 @@ impl Disk {
         fill().map_err(|error| Error::file("write", &path, &error))?;
         let [slot, state] = [slot, state].map(crate::report::size);
         progress.end(&format!("slots of {slot}, state partition of {state}"));
-        let append = format!("{} {SERVED}={image}", plan.network_append());
-        let served = (&*kernel, served, &*append);
-        self.write_network(out, served, &loaders, cache)?;
+        self.write_network(out, (&kernel, &served, &plan.network_append()), &loaders, cache)?;
         Ok(end)
     }
 
-    /// Writes the files that `kodo boot-server` serves: one program for UEFI; for BIOS, GRUB and
-    /// the two files that it fetches.
+    /// Writes the files that `kodo boot-server` serves: one program for UEFI; for BIOS, GRUB, a script
+    /// for iPXE, and the two files that they fetch.
     fn write_network(
         &self,
         out: &Path,
@@ -160,6 +160,7 @@ impl Disk {
         for (name, content) in [
             ("kodo.efi", self.signed(&uki.bytes, cache)?),
             ("kodo.pxe", loaders.network(append, cache)?),
+            ("kodo.ipxe", loaders::ipxe_script(append).into_bytes()),
             ("vmlinuz", kernel.to_vec()),
             ("initrd", initrd.to_vec()),
         ] {
@@ -197,7 +198,7 @@ pub fn served(
     append: &str,
     repository: &Repository,
     progress: &mut dyn Progress,
-) -> Result<[(&'static str, Vec<u8>); 5]> {
+) -> Result<[(&'static str, Vec<u8>); 6]> {
     let loaders = Loaders::fetch(repository, progress)?;
     let cache = repository.cache();
     let script = loaders::script("(pxe)", append);
@@ -206,9 +207,18 @@ pub fn served(
         // Empty here: the node gets its own initramfs from the kernel and puts it here.
         ("initrd", Vec::new()),
         ("kodo.pxe", loaders.network(append, cache)?),
+        ("kodo.ipxe", loaders::ipxe_script(append).into_bytes()),
         ("grub/grub.cfg", script.into_bytes()),
         ("kodo.efi", loaders.net),
     ])
+}
+
+/// The initramfs with one more archive, which has the name of its image.
+fn named(initrd: &[u8], image: &str) -> Result<Vec<u8>> {
+    let mut tree = Tree::default();
+    tree.directory("etc/kodo", 0o700);
+    tree.file(kodo_settings::image::NAME.trim_start_matches('/'), 0o600, image.into(), "kodo.img");
+    Ok([initrd, &pack(&tree.to_cpio()?, 1)?].concat())
 }
 
 /// `grub.cfg` for this console.

@@ -59,6 +59,7 @@ pub fn run(
         tokio::spawn(stores::load::record(Arc::clone(&app)));
         tokio::spawn(pollers::usage::watch(Arc::clone(&app)));
         tokio::spawn(pollers::console::inform(Arc::clone(&app)));
+        tokio::spawn(pollers::last_reboot::explain(Arc::clone(&app)));
         tokio::spawn(pollers::expiry::watch(Arc::clone(&app)));
         loop {
             // These tasks end and begin again when the settings change.

@@ -33,6 +33,8 @@ pub use crate::slots::Slots;
 pub const UEFI: &str = "kodo.efi";
 /// The boot file for BIOS.
 pub const BIOS: &str = "kodo.pxe";
+/// The script for iPXE. Builds of releases before 0.5.0 lack it.
+pub const IPXE: &str = "kodo.ipxe";
 /// Interval at which the log is polled for lines that have become due.
 const TICK: Duration = Duration::from_secs(1);
 
@@ -107,10 +109,15 @@ impl BootServer {
         self.any_machine || !self.anonymous.is_empty()
     }
 
-    /// The URL for HTTP boot from the slot with this path prefix.
-    fn url(&self, slot: &str) -> Option<String> {
+    /// Whether [`UEFI`] is only GRUB, which needs TFTP, as on a node. Otherwise it contains the whole image.
+    fn has_grub(&self) -> bool {
+        self.directory.join("grub").exists()
+    }
+
+    /// The URL of a file in the slot with this path prefix.
+    fn url(&self, slot: &str, file: &str) -> Option<String> {
         let slot = slot.trim_start_matches('/');
-        Some(format!("http://{}:{}/{slot}{UEFI}", self.address, self.port?))
+        Some(format!("http://{}:{}/{slot}{file}", self.address, self.port?))
     }
 
     /// The first lines of the log.
@@ -127,7 +134,11 @@ impl BootServer {
                 nodes.join(", ")
             ),
         };
-        let http = self.url("").map(|url| format!(", {url} for HTTP")).unwrap_or_default();
+        let http = self
+            .url("", UEFI)
+            .filter(|_| !self.has_grub())
+            .map(|url| format!(", {url} for HTTP"))
+            .unwrap_or_default();
         let settings = format!(
             "settings for your own DHCP server: next server {}, file {BIOS} for BIOS, {UEFI} for UEFI{http}",
             self.address

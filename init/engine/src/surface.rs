@@ -214,7 +214,7 @@ pub enum Refusal {
 }
 
 /// Why a node resets itself. These are failures of the environment; a bug is an assertion instead.
-/// The number is printed, and kept for the next boot.
+/// The number is printed. Other nodes get the position, so a new reason comes last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[repr(u8)]
 pub enum Fatal {

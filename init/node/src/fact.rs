@@ -145,6 +145,14 @@ pub enum EventKind {
     OutOfMemory,
     /// A step of the node's own process `subject` has failed, and the process goes on.
     InternalError,
+    /// `peer` is about to reset, and has sent the cause.
+    ResetAnnounced,
+    /// The firmware has kept a kernel panic from before this boot.
+    KernelPanic,
+    /// This node's state partition shows that its last shutdown was graceful.
+    CleanShutdown,
+    /// This node's previous boot ended without a shutdown. The text has the cause, if that is known.
+    UnplannedReboot,
     /// A kind that only a newer node knows.
     #[serde(other)]
     Unknown,

@@ -180,12 +180,14 @@ pub enum Input<'a> {
     /// A new cluster file, arranged by [`Config::assign_slots`] after the running one. The node keeps it
     /// until operators activate it, and answers with [`Output::Staged`].
     Stage(Token, &'a Config),
-    /// The hardware watchdog is open.
+    /// The hardware watchdog is open, or its state has changed.
     Watchdog {
         /// Timeout that the driver granted: time from the last feeding to the reset.
         granted: Now,
         /// The driver's name for it.
         name: &'a str,
+        /// False while feeding fails. The node still asks for feedings.
+        is_armed: bool,
     },
     /// The health of this machine as just measured, and the reason if it is not green. The
     /// sender repeats it regularly.
@@ -509,7 +511,7 @@ pub enum Refused {
     Promoted,
 }
 
-/// A fault that an operator can cause on purpose.
+/// A fault that an operator can cause on purpose. Other nodes get its position, so a new one comes last.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Drill {
     /// Send KILL to the main process of every service.

@@ -22,6 +22,7 @@ mod operator;
 mod planned_move;
 mod report;
 mod requests;
+mod reset;
 mod resources;
 mod restart;
 mod routes;
@@ -45,3 +46,5 @@ pub use restart::{Tried, Untried};
 pub use runs::Presence;
 pub use update::{ServiceSlots, Unfit};
 pub use words::Found;
+
+pub use reset::ResetCause;

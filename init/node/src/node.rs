@@ -85,6 +85,8 @@ pub struct Node {
     /// The handover that precedes leaving, and why the last one was cancelled.
     pub(crate) departure: Option<Departure>,
     pub(crate) cancelled: Option<Hindrance>,
+    /// The boot of each other node whose reset has been logged.
+    pub(crate) announced_resets: [Option<BootId>; kodo_engine::limits::NODES],
     fatal: Option<Fatal>,
 }
 
@@ -126,6 +128,7 @@ impl Node {
             halt: None,
             departure: None,
             cancelled: None,
+            announced_resets: [None; _],
             fatal: None,
         }
     }
@@ -180,7 +183,11 @@ impl Node {
             Input::Frames(port, frames) => self.handle_frames(port, frames),
             Input::Operator(token, request) => self.request(token, request),
             Input::Stage(token, next) => self.stage(token, next),
-            Input::Watchdog { granted, name } => {
+            Input::Watchdog { is_armed: false, .. } => {
+                self.engine.handle_watchdog_failure(now);
+                self.watchdog = None;
+            }
+            Input::Watchdog { granted, name, is_armed: true } => {
                 self.engine.handle_watchdog(now, granted);
                 self.watchdog = Some((status::name(name), granted));
             }
@@ -327,6 +334,9 @@ impl Node {
             }
             Ingress::Done => return,
         };
+        if let Some(notice) = self.engine.open_notice(payload) {
+            return self.log_reset_notice(notice);
+        }
         let sender = path.and_then(|path| self.engine.handle_frame(self.now, path, payload).ok());
         if let Some(node) = sender {
             if let Some(source) = source {

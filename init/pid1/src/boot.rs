@@ -18,7 +18,7 @@ use kodo_processes::dev::{FromDev, ToDev};
 use kodo_processes::loader::{Boot, FromLoader};
 use kodo_processes::net::ToNet;
 use kodo_processes::{Process, spawn};
-use kodo_settings::image::{PARAMETER, SERVED};
+use kodo_settings::image::{NAME, PARAMETER};
 use kodo_sys::seqpacket::{self, Channel};
 use kodo_sys::signal::{Signal, SignalFd};
 use kodo_sys::{clock, cmdline};
@@ -76,12 +76,15 @@ fn boot(
 
     let mut early = Early::new();
     let (settings, running) = load(loader, &mut dev, &mut early)?;
-    let Boot { cluster, config, plan, active, watchdog, softdog, udp_ports } = settings;
+    let Boot { cluster, config, plan, active, watchdog, softdog, kernel_parameters, udp_ports } =
+        settings;
+    faults.extend(kernel::check_command_line(&cmdline::read(), &kernel_parameters));
     processes.register(Process::Dev, Channel::from_fd(dev.into_fd()));
     if let Err(error) = kodo_sys::machine::set_hostname(&plan.node) {
         notes.push((Class::WARN, format!("host name: {error}")));
     }
-    let (image, served) = (cmdline::parameter(PARAMETER), cmdline::parameter(SERVED));
+    let image = cmdline::parameter(PARAMETER);
+    let served = fs::read_to_string(NAME).ok().filter(|_| image.is_none());
     if let Some(rules) = plan.duties.settings.get(&Process::Filter) {
         let channel = start_filter(rules.clone(), plan.state_partition.is_none())?;
         processes.register(Process::Filter, channel);

@@ -1,4 +1,4 @@
-//! Pseudo file systems and sysctls.
+//! Pseudo file systems, sysctls, and the check of the kernel's command line.
 //!
 //! A kernel that hangs, runs out of memory or detects an error in itself must reset the machine,
 //! because the other node is waiting for that.
@@ -25,16 +25,15 @@ const MOUNTS: [(&str, &str, &str, Guard); 9] = [
 const OPTIONAL: [&str; 2] = ["pstore", "efivarfs"];
 
 /// Settings below `/proc/sys`. Those that a kernel lacks are skipped.
-const SETTINGS: [(&str, &str); 27] = [
+const SETTINGS: [(&str, &str); 25] = [
     // Reset one second after a panic, and turn every serious error into a panic.
     ("kernel/panic", "1"),
     ("kernel/panic_on_oops", "1"),
     ("kernel/softlockup_panic", "1"),
     ("kernel/hardlockup_panic", "1"),
     ("kernel/panic_on_rcu_stall", "1"),
+    // Not so an NMI without a known source: some servers get one now and then.
     ("kernel/panic_on_io_nmi", "1"),
-    ("kernel/unknown_nmi_panic", "1"),
-    ("kernel/panic_on_unrecovered_nmi", "1"),
     ("kernel/hung_task_timeout_secs", "60"),
     ("kernel/hung_task_panic", "1"),
     // If a service uses too much memory, the kernel kills that service and not the node.
@@ -104,6 +103,18 @@ pub(crate) fn settle(notes: &mut Vec<(Class, String)>) {
     }
 }
 
+/// The fault of a node whose boot loader has not passed all parameters that it needs.
+pub(crate) fn check_command_line(line: &str, of_file: &[String]) -> Option<Fault> {
+    let needed = of_file.iter().map(String::as_str).chain([kodo_settings::image::PREEMPTION]);
+    let missing = Vec::from_iter(
+        needed.filter(|word| line.split_ascii_whitespace().all(|given| given != *word)),
+    );
+    let cause = format!(
+        "the boot loader must pass the `append` of this image's boot.json. It left out {}",
+        missing.join(" ")
+    );
+    (!missing.is_empty()).then(|| Fault::new(Reason::Setup, "the kernel's command line", &cause))
+}
 #[cfg(test)]
 mod tests {
     #[test]
@@ -111,5 +122,13 @@ mod tests {
         let range =
             format!("{} {}", kodo_settings::LOCAL_PORTS.start(), kodo_settings::LOCAL_PORTS.end());
         assert!(super::SETTINGS.contains(&("net/ipv4/ip_local_port_range", &range)));
+    }
+
+    #[test]
+    fn lost_kernel_parameters_are_named() {
+        let cause =
+            |line| super::check_command_line(line, &["nosmt".into()]).map(|fault| fault.cause);
+        assert!(cause("kodo.efi").unwrap().ends_with("left out nosmt preempt=full"));
+        assert_eq!(cause("preempt=full quiet nosmt"), None);
     }
 }

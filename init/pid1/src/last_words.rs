@@ -1,11 +1,12 @@
 //! Writes the reason of a reset, then resets the machine.
 //!
-//! The reason goes to the kernel's log in one line. The kernel shows it on the console, and keeps
-//! it in pstore if the machine has one.
+//! The reason goes to the kernel's log in one line. The kernel shows it on the console. It keeps
+//! the line in pstore only after a panic.
 
 use std::sync::OnceLock;
 
 use kodo_engine::surface::Fatal;
+use kodo_node::ResetCause;
 use kodo_sys::kmsg::{Kmsg, Loud};
 
 static KMSG: OnceLock<Kmsg> = OnceLock::new();
@@ -35,23 +36,9 @@ pub(crate) fn say(text: core::fmt::Arguments<'_>) {
     }
 }
 
-/// The text of a fatal reason.
-fn meaning(fatal: Fatal) -> &'static str {
-    match fatal {
-        Fatal::StopFailed => "a VIP, service or volume could not be stopped in time",
-        Fatal::ReleaseOverdue => "the lease ended and the release was not confirmed in time",
-        Fatal::HelperLost => "a privileged helper died",
-        Fatal::DiskLost => "the disk of a volume in use failed, or was taken away",
-        Fatal::VolumeFrozen => {
-            "a volume with paused writes had to be given up, and could not be unmounted"
-        }
-        Fatal::Drill => "an operator's drill",
-    }
-}
-
 /// Writes the reason and resets the machine at once.
 pub(crate) fn reset(fatal: Fatal) -> ! {
-    say(format_args!("reset: reason {}: {}", fatal as u8, meaning(fatal)));
+    say(format_args!("reset: reason {}: {}", fatal as u8, ResetCause::Fatal(fatal)));
     // Both return only if they failed. Then the watchdog resets the machine, as nobody feeds it.
     let _ = kodo_sys::machine::reset_at_once();
     let _ = kodo_sys::machine::reset();

@@ -13,7 +13,7 @@ use sha2::Sha256;
 use super::bundle::NONCE;
 use crate::cipher::{Cipher, TAG, keyed};
 
-pub use kodo_settings::image::{PARAMETER, SERVED, Signer, Uploads};
+pub use kodo_settings::image::{PARAMETER, Signer, Uploads};
 
 /// The offset of slot a in every `kodo.img`.
 pub const PLACE: u64 = 11 << 20;

@@ -22,8 +22,15 @@ pub const BOOT: &str = "/boot";
 /// The parameter on a node's kernel command line that has the name of its image.
 pub const PARAMETER: &str = "kodo.image";
 
-/// The same parameter for a node that started over the network, from an image on a server.
-pub const SERVED: &str = "kodo.served";
+/// The file with the image's name, by which a node that booted over the network knows it. Only `kodo.img` and the
+/// files for network boot have it.
+pub const NAME: &str = "/etc/kodo/image";
+
+/// The kernel parameter on which heartbeats depend, and which a running node cannot set.
+pub const PREEMPTION: &str = "preempt=full";
+
+/// The TCP port on which a node serves the boot files by HTTP. Its port 80 belongs to services.
+pub const BOOT_HTTP_PORT: u16 = 69;
 
 /// The key that signs images for a cluster. It is derived from the cluster key.
 pub type Signer = [u8; 32];

@@ -79,6 +79,20 @@ impl fmt::Display for NicId {
     }
 }
 
+/// The settings of a NIC that `ethtool` would make.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct LinkSettings {
+    /// In Mbit/s, with full duplex.
+    pub speed: Option<u32>,
+    /// Whether the speed is negotiated.
+    pub autoneg: Option<bool>,
+    /// The forward error correction, by its name in `ethtool`.
+    pub fec: Option<String>,
+    /// Whether pause frames are sent and obeyed. Without a value they are off, if the driver can do that.
+    pub pause: Option<bool>,
+    /// By their short names in `ethtool`.
+    pub disabled_offloads: Vec<String>,
+}
 #[cfg(test)]
 mod tests {
     use super::*;

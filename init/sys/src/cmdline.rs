@@ -2,9 +2,23 @@
 
 use std::fs;
 
+/// The kernel's command line. It is empty if it cannot be read.
+#[must_use]
+pub fn read() -> String {
+    fs::read_to_string("/proc/cmdline").unwrap_or_default().trim_end().to_owned()
+}
+
+/// The words `MODULE.NAME=VALUE` of a command line, without their prefix. The kernel applies them only to built-in modules.
+#[must_use]
+pub fn module_parameters(line: &str, module: &str) -> String {
+    let all = line.split_ascii_whitespace().filter_map(|word| word.split_once('.'));
+    let own = all.filter(|(prefix, _)| prefix.replace('-', "_") == module);
+    Vec::from_iter(own.map(|(_, parameter)| parameter)).join(" ")
+}
+
 /// The value of `NAME=VALUE` on the kernel's command line. The last one counts.
 pub fn parameter(name: &str) -> Option<String> {
-    find_parameter(&fs::read_to_string("/proc/cmdline").ok()?, name)
+    find_parameter(&read(), name)
 }
 
 fn find_parameter(line: &str, name: &str) -> Option<String> {
@@ -27,5 +41,11 @@ mod tests {
         assert_eq!(find_parameter(line, "kodo.node").as_deref(), Some("node1"));
         assert_eq!(find_parameter(line, "console").as_deref(), Some("ttyS0,115200"));
         assert_eq!(find_parameter(line, "quiet"), None);
+    }
+
+    #[test]
+    fn a_module_gets_only_its_own_parameters() {
+        let line = "usb-storage.quirks=1:2:u usb.a=1 b=usb_storage.c usb_storage.delay_use=0.5";
+        assert_eq!(module_parameters(line, "usb_storage"), "quirks=1:2:u delay_use=0.5");
     }
 }

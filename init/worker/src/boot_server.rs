@@ -5,7 +5,7 @@ use std::net::IpAddr;
 use kodo_boot_server::BootServer;
 use kodo_channel::Link;
 use kodo_config::cluster::{self, Cluster, NicId, Node};
-use kodo_settings::image::BOOT;
+use kodo_settings::image::{BOOT, BOOT_HTTP_PORT};
 
 use crate::Outcome;
 
@@ -48,7 +48,7 @@ pub(crate) fn settings(cluster: &Cluster, node: &Node) -> Option<BootServer> {
         length,
         range: Some((range.first, range.last)),
         first: known.iter().map(|(mac, _)| mac.clone()).collect(),
-        port: None,
+        port: Some(BOOT_HTTP_PORT),
         names: known.into_iter().collect(),
         anonymous: cluster.nodes_without_lan_mac().map(|node| node.name.clone()).collect(),
         any_machine: false,

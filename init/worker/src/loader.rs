@@ -113,6 +113,7 @@ pub fn settings(
         active: Active { roots: versions.status(), ..active },
         watchdog: cluster.watchdog.timeout + config.engine.timing.keepalive.min(SLACK),
         softdog: cluster.watchdog.softdog,
+        kernel_parameters: cluster.image.kernel_parameters.clone(),
         udp_ports: udp_ports.into_iter().flatten().collect(),
         config: Box::new(config.clone()),
     };

@@ -123,7 +123,8 @@ impl Session {
             }
             Command::Power(switch, Some(node)) => self.switch(*switch, node)?,
             Command::Heat(node, celsius) => lab.heat(node, *celsius)?,
-            Command::Cut(cable) => lab.cut(cable)?,
+            Command::Cut(cable, None) => lab.cut(cable)?,
+            Command::Cut(cable, Some(delay)) => lab.cut_late(cable, *delay)?,
             Command::Heal(Some(cable)) => lab.heal(cable)?,
             Command::Heal(None) => lab.heal_all(),
             Command::Part(parting) => lab.part(parting)?,

@@ -21,7 +21,7 @@ pub(crate) const COMMANDS: &[(&str, &str)] = &[
         "heat NODE DEGREES",
         "a machine's temperature in C: hot at 95, and at 100 its kernel may power it off",
     ),
-    ("cut CABLE", "pull a cable: the carrier falls at both ends"),
+    ("cut CABLE [TIME]", "pull a cable: the carrier falls at both ends, at once or after TIME"),
     ("drop CABLE [from|to END]", "nothing passes, but the carrier stays"),
     ("oneway CABLE END", "nothing that END sends passes"),
     (

@@ -70,7 +70,8 @@ pub(crate) enum Command {
     /// Switches one machine; `None` for all machines.
     Power(Switch, Option<String>),
     Heat(String, u8),
-    Cut(String),
+    /// Cuts a cable, with the time after which its carrier falls.
+    Cut(String, Option<Duration>),
     /// Puts a cable back and ends its faults; `None` for all cables.
     Heal(Option<String>),
     Part(Parting),
@@ -179,7 +180,7 @@ impl<'a> Words<'a> {
                 let node = self.owned("a node")?;
                 Command::Heat(node, self.number("degrees Celsius")?)
             }
-            "cut" => Command::Cut(self.owned("a cable")?),
+            "cut" => Command::Cut(self.owned("a cable")?, self.optional_time()),
             "heal" => {
                 let what = self.word("a cable, two stations, or `all`")?;
                 if self.rest.is_empty() {
@@ -473,7 +474,8 @@ mod tests {
             ("power on all", Command::Power(Switch::On, None)),
             ("pause node2", Command::Power(Switch::Pause, node("node2"))),
             ("heat node1 97", Command::Heat(own("node1"), 97)),
-            ("cut crossover", Command::Cut(own("crossover"))),
+            ("cut crossover", Command::Cut(own("crossover"), None)),
+            ("cut lan 750ms", Command::Cut(own("lan"), Some(Duration::from_millis(750)))),
             ("heal all", Command::Heal(None)),
             ("part node1 node3", Command::Part(both.clone())),
             ("heal node1 node3", Command::Join(both)),

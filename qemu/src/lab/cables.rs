@@ -2,6 +2,7 @@
 
 use std::net::SocketAddr;
 use std::os::unix::net::UnixStream;
+use std::time::Duration;
 
 use super::Lab;
 use crate::boot::Cidr;
@@ -21,6 +22,13 @@ impl Lab {
         self.note(format!("cut {cable}"));
         let done = self.core.change(|fabric| fabric.set_cut(cable, true));
         self.cable_found(cable, done)
+    }
+
+    /// Cuts a cable whose ends report the lost carrier only after `delay`, as gigabit copper does. Returns then.
+    pub fn cut_late(&self, cable: &str, delay: Duration) -> Result<()> {
+        self.fault(cable, &Direction::Both, |faults| faults.drop = true)?;
+        std::thread::sleep(delay);
+        self.cut(cable)
     }
 
     /// Puts a cable back and ends all faults on it.

@@ -442,6 +442,10 @@ pub fn node(cluster: &Cluster, node: usize) -> kodo_node::Config {
     let mut config = cluster.node(name).expect("a name from the same file");
     // The built-in server stands for any program, and most have a reload signal.
     config.supervisor.services.iter_mut().for_each(|service| service.reloads = true);
+    // Most faults last only seconds. On these nodes, they can outlast the wait for the net helper.
+    if node.is_multiple_of(2) {
+        config.bind_timeout = core::time::Duration::from_secs(1);
+    }
     config
 }
 

@@ -332,7 +332,7 @@ impl World {
         self.machines[id].watchdog =
             Some(crate::machine::Watchdog { granted, fed: now, due: now + granted, stopped: None });
         self.later(id, granted, Happening::WatchdogDue);
-        self.step(id, Input::Watchdog { granted, name: "simulated" });
+        self.step(id, Input::Watchdog { granted, name: "simulated", is_armed: true });
     }
 
     fn watchdog_due(&mut self, id: usize) {

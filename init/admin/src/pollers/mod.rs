@@ -2,6 +2,7 @@
 
 pub(crate) mod console;
 pub(crate) mod expiry;
+pub(crate) mod last_reboot;
 pub(crate) mod others;
 pub(crate) mod proxies;
 pub(crate) mod reports;

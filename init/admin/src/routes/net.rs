@@ -4,10 +4,13 @@ use std::io;
 use std::sync::Arc;
 
 use axum::extract::State;
-use kodo_api::{BondMember, ErrorCode, LinkCounters, Net, NetLink, NetNeighbour, NetRoute, Vlan};
+use kodo_api::{
+    BondMember, ErrorCode, LinkCounters, Net, NetLink, NetNeighbour, NetRoute, NicSettings, Vlan,
+};
 use kodo_config::cluster::Mac;
 use kodo_sys::inventory::{self, Kind, Link};
 use kodo_sys::netlink::Route;
+use kodo_sys::{cmdline, ethtool};
 use tokio::sync::Semaphore;
 use tokio::time::timeout;
 
@@ -98,6 +101,7 @@ fn read() -> io::Result<(Net, Vec<u32>)> {
         received: counters(link.received),
         sent: counters(link.sent),
         queues: None,
+        settings: matches!(link.kind, Kind::Nic).then(|| settings(&link.name)),
     };
     let routes = inventory::routes(route)?.into_iter().filter_map(|route| {
         Some(NetRoute {
@@ -118,9 +122,20 @@ fn read() -> io::Result<(Net, Vec<u32>)> {
     });
     let net = Net {
         bgp: Vec::new(),
+        command_line: cmdline::read(),
         links: links.iter().map(link).collect(),
         routes: routes.collect(),
         neighbours: neighbours.collect(),
     };
     Ok((net, links.iter().map(|link| link.state.index).collect()))
+}
+
+fn settings(nic: &str) -> NicSettings {
+    NicSettings {
+        speed: ethtool::speed(nic),
+        autoneg: ethtool::autoneg(nic),
+        fec: ethtool::fec(nic).map(str::to_owned),
+        pause: ethtool::pause(nic),
+        offloads: ethtool::offloads(nic).map(str::to_owned).collect(),
+    }
 }

@@ -22,6 +22,8 @@ pub enum Defect {
     NoMember,
     /// It does not reach the clients' network.
     NoNetwork,
+    /// The watchdog driver that the cluster file names has found no device.
+    NoWatchdog,
     /// This group failed on it.
     Failed(String),
     /// This group is starting, stopping or blocked on it.
@@ -55,6 +57,7 @@ impl std::fmt::Display for Defect {
         match self {
             Defect::NoMember => f.write_str("it is not a cluster member"),
             Defect::NoNetwork => f.write_str("it does not reach the public network"),
+            Defect::NoWatchdog => f.write_str("the `driver` of `[watchdog]` finds no device there"),
             Defect::Failed(group) => write!(f, "{group} failed there"),
             Defect::Unsettled(group, state) => write!(f, "{group} is {} there", state.word()),
         }

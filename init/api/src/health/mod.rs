@@ -93,6 +93,15 @@ pub fn judge(status: &mut Status, faults: &[Fault]) {
             }
         }
     }));
+    let is_volatile = |active: &crate::Active| {
+        active.number > 0
+            && active.applied.as_ref().is_some_and(|applied| {
+                applied.storage == crate::Storage::None && applied.install == crate::Install::Done
+            })
+    };
+    if status.active.as_ref().is_some_and(is_volatile) {
+        notes.push(format!("{own} has no state partition, so a power loss of all nodes can undo `kodo apply`: build an image of the changes, and install it with `kodo update`"));
+    }
     let applied = status.active.iter().flat_map(|active| &active.applied);
     concerns.extend(applied.flat_map(|applied| applied.concerns(own)));
     concerns

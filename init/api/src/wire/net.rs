@@ -20,6 +20,9 @@ pub struct Net {
     /// Its BGP sessions.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub bgp: Vec<crate::Peering>,
+    /// Its kernel's command line; empty before 0.5.0.
+    #[serde(default)]
+    pub command_line: String,
 }
 
 /// A NIC, a bond or a VLAN.
@@ -51,6 +54,25 @@ pub struct NetLink {
     /// For a NIC in use: where its packets are handled.
     #[serde(default)]
     pub queues: Option<NetQueues>,
+    /// For a NIC: the settings that are in effect.
+    #[serde(default)]
+    pub settings: Option<NicSettings>,
+}
+
+/// The link settings of a NIC. `null` means that its driver does not report one.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+pub struct NicSettings {
+    /// In Mbit/s.
+    pub speed: Option<u32>,
+    /// Whether the speed is negotiated.
+    pub autoneg: Option<bool>,
+    /// The forward error correction.
+    pub fec: Option<String>,
+    /// Whether it sends or obeys pause frames.
+    pub pause: Option<bool>,
+    /// The offloads that are on.
+    pub offloads: Vec<String>,
 }
 
 /// The receive queues of a NIC. Processors are listed as in `1-3,8`.

@@ -16,7 +16,7 @@ use std::time::Instant;
 use self::leases::Leases;
 use self::packet::{ACK, DISCOVER, NAK, OFFER, REQUEST, Reply, Request, option};
 use crate::log::Event;
-use crate::{BIOS, BootServer, Slots, UEFI, limits};
+use crate::{BIOS, BootServer, IPXE, Slots, UEFI, limits};
 
 /// The UDP port of DHCP servers and relays.
 pub const SERVER_PORT: u16 = 67;
@@ -51,6 +51,19 @@ impl Method {
             (_, Some(other)) => Method::Unsupported(other),
         })
     }
+}
+
+/// Whether the client is an iPXE that can fetch and boot a kernel by HTTP. Small builds, such as VirtualBox's, cannot.
+fn can_use_http(request: &Request<'_>, method: Method) -> bool {
+    // From iPXE's `features.h`.
+    const HTTP: u8 = 0x13;
+    const BZIMAGE: u8 = 0x18;
+    let (mut rest, mut features) = (request.option(option::IPXE).unwrap_or_default(), Vec::new());
+    while let [feature, length, values @ ..] = rest {
+        features.push(*feature);
+        rest = values.get(usize::from(*length)..).unwrap_or_default();
+    }
+    features.contains(&HTTP) && (method != Method::Bios || features.contains(&BZIMAGE))
 }
 
 /// One boot of one machine. All replies within it name the same slot.
@@ -153,12 +166,7 @@ impl Dhcp {
         let server = self.config.address;
         let mut reply = Reply { kind, server, leased: None, file: "", options: Vec::new() };
         let is_for_us = request.address(option::SERVER_ID).is_some();
-        // GRUB for BIOS fetches its files from the server that assigned the address.
-        if method == Method::Bios && !assigns {
-            self.events.push(Event::BiosUnanswered(self.who(request)));
-            return None;
-        }
-        if method == Method::Http && self.config.port.is_none() {
+        if method == Method::Http && (self.config.port.is_none() || self.config.has_grub()) {
             return None;
         }
         if let Some(leases) = self.leases.as_mut().filter(|_| assigns) {
@@ -187,11 +195,12 @@ impl Dhcp {
             _ => {}
         }
         let mut attempt = self.attempt(request, now);
-        let file = match method {
-            Method::Http => self.config.url(attempt.slot)?,
-            Method::Bios => format!("{}{BIOS}", attempt.slot),
-            _ => format!("{}{UEFI}", attempt.slot),
-        };
+        let file = self.boot_file(method, can_use_http(request, method), attempt.slot);
+        // GRUB for BIOS fetches its files from the server that assigned the address.
+        if !assigns && file.ends_with(BIOS) {
+            self.events.push(Event::BiosUnanswered(self.who(request)));
+            return None;
+        }
         // A client of a proxy may boot from the offer alone.
         if !attempt.counted && (kind == ACK || !assigns) {
             attempt.counted = true;
@@ -199,6 +208,23 @@ impl Dhcp {
         }
         self.attempts.push_back(attempt);
         Some((request.reply(&Reply { file: &file, ..reply }), kind))
+    }
+
+    /// The boot file in a slot: by its URL if the client can use that, because TFTP is slow.
+    fn boot_file(&self, method: Method, is_ipxe: bool, slot: &str) -> String {
+        let file = if method == Method::Bios { BIOS } else { UEFI };
+        let url = match method {
+            Method::Http => self.config.url(slot, file),
+            // Only this file is signed for Secure Boot.
+            Method::Uefi if is_ipxe && !self.config.has_grub() => self.config.url(slot, file),
+            _ => self.script_url(slot).filter(|_| is_ipxe),
+        };
+        url.unwrap_or_else(|| format!("{slot}{file}"))
+    }
+
+    fn script_url(&self, slot: &str) -> Option<String> {
+        let path = self.config.directory.join(slot.trim_matches('/')).join(IPXE);
+        self.config.url(slot, IPXE).filter(|_| path.exists())
     }
 
     /// Takes the attempt that a request continues, or starts one.

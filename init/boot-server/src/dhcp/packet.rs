@@ -19,6 +19,7 @@ pub(super) mod option {
     pub(crate) const RELAY_AGENT: u8 = 82;
     pub(crate) const ARCHITECTURE: u8 = 93;
     pub(crate) const MACHINE_ID: u8 = 97;
+    pub(crate) const IPXE: u8 = 175;
     pub(crate) const END: u8 = 255;
 }
 

@@ -241,3 +241,27 @@ fn nodes_keep_their_addresses_and_other_leases_expire() {
     let later = [2, 1, NODE1].map(|machine| leased(&mut bench, machine));
     assert_eq!(later, [Some(201), None, Some(200)]);
 }
+
+#[test]
+fn ipxe_gets_a_url_only_if_it_can_use_it() {
+    let (full, without_http): (&[u8], &[u8]) =
+        (&[0x13, 1, 1, 0x18, 1, 1], &[0xb1, 2, 0x13, 1, 0x18, 9]);
+    for (files, architecture, features, expected) in [
+        ("kodo.ipxe", 0, full, "http://192.168.0.5:80/kodo.ipxe"),
+        ("kodo.ipxe", 0, without_http, "kodo.pxe"),
+        ("kodo.pxe", 0, full, "kodo.pxe"),
+        ("kodo.ipxe", 7, full, "http://192.168.0.5:80/kodo.efi"),
+        ("kodo.ipxe grub", 7, full, "http://192.168.0.5:80/kodo.ipxe"),
+    ] {
+        let mut bench = Bench::new(|_| {});
+        files
+            .split(' ')
+            .for_each(|name| std::fs::write(bench.directory.path().join(name), "").unwrap());
+        let features = dhcproto::v4::UnknownOption::new(option::IPXE.into(), features.to_vec());
+        let request = with(
+            firmware(NODE1, "PXEClient", Architecture::from(architecture)),
+            DhcpOption::Unknown(features),
+        );
+        assert_eq!(file(&bench.broadcast(&request).unwrap()), expected);
+    }
+}

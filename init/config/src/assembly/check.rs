@@ -10,7 +10,7 @@ use toml::Spanned;
 use super::read::File;
 use super::{clash, resize};
 use crate::cluster::filter::{Clients, Lines};
-use crate::cluster::{Cluster, EvenSplit, Firmware, Member};
+use crate::cluster::{Cluster, EvenSplit, Firmware, Image, Member};
 use crate::diagnostic::Sink;
 use crate::features::admin::{self, AdminChecked};
 use crate::features::balancer::{self, timeouts};
@@ -113,7 +113,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
         boot_range: general.boot_range.as_ref().map(|range| *range.get_ref()),
         enrolled: general.enrolled.as_ref().is_some_and(|word| *word.get_ref()),
         firmware: general.firmware.map_or(Firmware::Found, Spanned::into_inner),
-        image: general.image,
+        image: Image { watchdog_driver: watchdog.as_ref()?.driver.clone(), ..general.image },
         admin: admin.map(|admin| admin.value),
         watchdog: watchdog?.value,
         nodes: nodes.list.into_iter().map(node::Node::finish).collect::<Option<_>>()?,

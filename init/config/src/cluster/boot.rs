@@ -60,6 +60,10 @@ pub struct Image {
     pub console: Console,
     /// Additional kernel modules, with `_` in place of `-`.
     pub modules: Vec<String>,
+    /// Further words of the kernel's command line.
+    pub kernel_parameters: Vec<String>,
+    /// The module of the watchdog to use, if the file names one.
+    pub watchdog_driver: Option<String>,
     /// The CPU microcode in the image.
     pub microcode: Microcode,
 }

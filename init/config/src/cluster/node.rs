@@ -152,6 +152,9 @@ pub(super) fn hash_newer_settings(nodes: &[Node], hash: &mut Hash) {
             if let Some(settings) = nic.newer_settings() {
                 hash.add("port", &(&node.name, at, settings));
             }
+            if nic.link != Default::default() {
+                hash.add("link", &(&node.name, at, &nic.link));
+            }
             if nic.tuning != Default::default() {
                 hash.add("tuning", &(&node.name, at, nic.tuning));
             }

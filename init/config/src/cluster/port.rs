@@ -5,7 +5,7 @@ use core::net::IpAddr;
 
 use kodo_netstack::config::PortConfig;
 use kodo_netstack::limits;
-use kodo_settings::network::Cidr;
+use kodo_settings::network::{Cidr, LinkSettings};
 use serde::Serialize;
 
 pub(super) use kodo_settings::network::NicId;
@@ -45,6 +45,9 @@ pub struct Nic {
     /// Its settings for speed.
     #[serde(skip)]
     pub tuning: Tuning,
+    /// The settings of its NICs. Those of the first port on a NIC count.
+    #[serde(skip)]
+    pub link: LinkSettings,
 }
 
 /// The settings of a port's NICs that only affect their speed.
@@ -108,6 +111,9 @@ pub enum Transport {
 impl Nic {
     /// The MTU of a port that sets none.
     pub const MTU: u16 = 1500;
+
+    /// How late gigabit copper may report a broken link (`maxwait_timer`, IEEE 802.3 clause 40).
+    pub(crate) const LATE_CARRIER: core::time::Duration = core::time::Duration::from_millis(750);
 
     /// The members of its bond, or its one NIC.
     #[must_use]

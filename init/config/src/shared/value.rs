@@ -511,6 +511,26 @@ impl Parse for Hex256 {
     }
 }
 
+/// The name of a kernel module.
+#[derive(Debug)]
+pub(crate) struct Module(pub(crate) String);
+
+impl Parse for Module {
+    const WHAT: &'static str = "the name of a kernel module in quotes";
+
+    fn parse(text: &str) -> Result<Self, ParseError> {
+        let name = text.replace('-', "_");
+        if !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
+            return Ok(Self(name));
+        }
+        Err(ParseError {
+            message: format!("{text:?} is not the name of a kernel module"),
+            help: Some("write the name that `lsmod` prints, such as \"arcmsr\"".into()),
+            fix: None,
+        })
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

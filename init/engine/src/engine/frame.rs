@@ -193,6 +193,11 @@ impl Engine {
         let old = self.incarnation(sender);
         let left =
             old.is_some_and(|incarnation| incarnation.reported.standing == Standing::Leaving);
+        // Its graceful reboot took less than the deadtime.
+        if left && old.is_some_and(|old| !old.dead && old.boot != arrival.boot) {
+            let evidence = self.evidence(now, sender, Gone::Left);
+            self.outbox.log(Event::Dead { peer: sender, evidence });
+        }
         let before = self.detection.peers[sender.index()].believe(arrival, reported);
         // A node that any other node hears is not dead.
         self.views.note_alive(beat.core.mesh.with(sender));

@@ -67,18 +67,21 @@ impl Engine {
     }
 
     /// Whether every exclusive resource of a group is down, or can do no harm while it stops: it is
-    /// behind a closed gate, or data. The stop may then take as long as any other.
+    /// behind a closed gate, or data of a group that is not guarded. The stop may then take as long as any other.
     pub(super) fn is_silenced(&self, id: GroupId) -> bool {
         let file = &self.config.groups[id.index()];
-        let silent = |resource: ResourceId| match self.resources[resource.index()] {
-            Member::Idle => true,
-            _ if self.config.exclusivity(resource).is_data() => true,
-            Member::Stopping { .. } => {
-                self.gates.works && self.config.exclusivity(resource).is_gated()
-            }
-            _ => false,
-        };
-        !file.guarded && group::exclusive(&self.config, file).all(silent)
+        group::exclusive(&self.config, file).all(|resource| {
+            self.resources[resource.index()] == Member::Idle
+                || self.stops_behind_gate(resource)
+                || (!file.guarded && self.config.exclusivity(resource).is_data())
+        })
+    }
+
+    /// Whether a resource is being stopped, and its closed gate has silenced it already.
+    pub(super) fn stops_behind_gate(&self, resource: ResourceId) -> bool {
+        matches!(self.resources[resource.index()], Member::Stopping { .. })
+            && self.gates.works
+            && self.config.exclusivity(resource).is_gated()
     }
 
     /// Extends the gates of a lease that never ends, after a tick in which every stage ran.

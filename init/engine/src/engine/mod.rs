@@ -24,6 +24,7 @@ mod health;
 mod lateness;
 mod lease;
 mod move_blocker;
+mod notice;
 mod outbox;
 mod persist;
 mod place;

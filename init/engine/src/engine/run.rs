@@ -63,7 +63,7 @@ impl Engine {
         if unguarded != self.groups[id.index()].unguarded {
             self.groups[id.index()].unguarded = unguarded;
             if unguarded {
-                let granted = self.watchdog.granted;
+                let granted = self.watchdog();
                 self.outbox.log(Event::Unguarded { group: id, granted });
             }
             self.changed();
@@ -391,7 +391,12 @@ impl Engine {
         let file = &self.config.groups[id.index()];
         let down = |resource: &ResourceId| self.resources[resource.index()] == Member::Idle;
         let next = file.members.iter().rev().find(|resource| !down(resource)).copied();
-        if let Some(resource) = next
+        // The others count on a guarded release in time, and a driver can delay the stop of a gated resource.
+        let hurries = file.guarded && self.groups[id.index()].yielding;
+        let is_passed = |resource: &&ResourceId| {
+            down(resource) || (hurries && self.stops_behind_gate(**resource))
+        };
+        if let Some(&resource) = file.members.iter().rfind(|resource| !is_passed(resource))
             && self.groups[id.index()].suspended_until.is_none()
         {
             self.stop(now, resource, reason);

@@ -13,11 +13,13 @@ use crate::types::{GroupId, Now};
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(super) struct Watchdog {
     /// The bound that guarded groups may count on; `None` until a watchdog is open.
-    pub(super) granted: Option<Now>,
+    granted: Option<Now>,
     /// The watchdog resets this machine at most this long after the last feeding.
     latest_reset: Now,
     /// A feeding was left out because of a release.
     is_starved: bool,
+    /// Feeding fails, so it may not be armed.
+    is_failing: bool,
 }
 
 impl Engine {
@@ -33,8 +35,16 @@ impl Engine {
             granted: Some(if kept { granted.min(file) } else { granted }),
             latest_reset: granted,
             is_starved: false,
+            is_failing: false,
         };
         self.outbox.log(Event::Watchdog { granted });
+        self.decide(now);
+    }
+
+    /// Takes the report that feeding fails. This node is unguarded until the next [`Engine::handle_watchdog`].
+    pub fn handle_watchdog_failure(&mut self, now: Now) {
+        self.enter(now);
+        self.watchdog.is_failing = true;
         self.decide(now);
     }
 
@@ -57,9 +67,10 @@ impl Engine {
 
     /// When the watchdog may be fed for the last time while a guarded group is released.
     pub(super) fn last_feeding(&self) -> Option<Now> {
-        let files = self.config.groups.iter().zip(&self.groups);
-        let guarded = files.filter(|(file, _)| file.guarded);
-        let due = guarded.filter_map(|(_, group)| group.release_by).min()?;
+        let guarded = self.config.group_ids().filter(|id| self.config.groups[id.index()].guarded);
+        let due = guarded
+            .filter_map(|id| self.groups[id.index()].release_by.filter(|_| !self.is_silenced(id)))
+            .min()?;
         Some((due + self.reset_margin()).saturating_sub(self.watchdog.latest_reset))
     }
 
@@ -84,14 +95,13 @@ impl Engine {
     pub(super) fn is_unguarded(&self, id: GroupId) -> bool {
         let timing = &self.config.timing;
         let kept = self
-            .watchdog
-            .granted
+            .watchdog()
             .is_some_and(|granted| timing.release + granted + timing.keepalive <= timing.guard);
         self.config.groups[id.index()].guarded && !kept
     }
 
-    /// The timeout that the hardware watchdog's driver granted.
+    /// The timeout that the hardware watchdog's driver granted, while it is armed.
     pub fn watchdog(&self) -> Option<Now> {
-        self.watchdog.granted
+        self.watchdog.granted.filter(|_| !self.watchdog.is_failing)
     }
 }

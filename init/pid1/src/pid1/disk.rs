@@ -9,7 +9,7 @@ use kodo_processes::disk::{FromDisk, ToDisk};
 use kodo_processes::files::ToFiles;
 use kodo_sys::clock;
 
-use super::Pid1;
+use super::{Level, Pid1};
 
 /// "Try again": the helper accepts no more requests.
 const EAGAIN: i32 = 11;
@@ -111,6 +111,12 @@ impl Pid1 {
                 self.give(Input::StateWritten(serial, result));
             }
             FromDisk::Journal => self.journal_found(kept),
+            FromDisk::CleanShutdown => {
+                self.note(
+                    &Class::new(Level::Info, EventKind::CleanShutdown, ""),
+                    "the last shutdown was graceful",
+                );
+            }
             FromDisk::Gone => self.handle_partition_loss(),
             FromDisk::Trouble(text) => self.note(&Class::alert(EventKind::DiskError, ""), &text),
         }

@@ -130,6 +130,7 @@ impl Pid1 {
         match process {
             Process::Net => self.net_event(),
             Process::Svc => self.svc_event(),
+            Process::Feeder => self.feeder_event(),
             Process::Dev => self.dev_event(),
             Process::Disk => self.disk_event(),
             Process::Slots => self.slots_event(),

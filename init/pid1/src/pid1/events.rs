@@ -13,14 +13,8 @@ use kodo_processes::net::{FromNet, Part};
 use kodo_processes::svc::FromSvc;
 use kodo_sys::clock;
 use kodo_sys::link::LinkChange;
-use kodo_sys::seqpacket::Channel;
-use kodo_sys::watchdog::Watchdog;
 
-use super::Pid1;
-use super::perform::Feeder;
-
-/// Name that the kernel's software watchdog reports.
-const SOFTDOG: &str = "Software Watchdog";
+use super::{Level, Pid1};
 
 impl Pid1 {
     /// Milliseconds since the first instruction of this process.
@@ -160,26 +154,9 @@ impl Pid1 {
             (FromDev::Nic(nic), _) => self.nic(nic),
             (FromDev::Line(line), Some(tty)) => self.line_ready(line, tty),
             (FromDev::LineGone(line), _) => self.line_gone(line),
-            (
-                FromDev::Watchdog { name, granted, caused_last_reset, through_helper },
-                Some(device),
-            ) => {
-                if caused_last_reset {
-                    let text = format!("the watchdog {name} caused the last reset");
-                    self.note(&Class::alert(EventKind::WatchdogReset, ""), &text);
-                }
-                if name == SOFTDOG {
-                    let text = "the watchdog is a software watchdog (softdog): it cannot reset a dead kernel";
-                    self.note(&Class::WARN, text);
-                }
-                self.watchdog = Some(if through_helper {
-                    Feeder::Helper(Channel::from_fd(device))
-                } else {
-                    Feeder::Direct(Watchdog::from_fd(device))
-                });
-                self.give(Input::Watchdog { granted, name: &name });
-            }
-            (FromDev::NoWatchdog(why), _) => {
+            (FromDev::Watchdog(found), Some(device)) => self.watchdog_found(found, device),
+            (FromDev::NoWatchdog { why, is_named }, _) => {
+                self.lacks_named_watchdog = is_named;
                 let text = format!("no watchdog: {why}; a hung PID 1 will not be reset");
                 self.note(&Reason::NoWatchdog.raised(), &text);
             }
@@ -198,13 +175,17 @@ impl Pid1 {
             }
             (FromDev::Devices(devices), _) => self.devices_found(devices),
             (FromDev::Enrolled(token, result), _) => self.answer_done(token, result),
-            (FromDev::LastWords(text), _) => {
-                self.note(&Class::WARN, &format!("before the last reset: {text}"));
+            (FromDev::LastWords { text, is_panic }, _) => {
+                let panic = Class::new(Level::Warn, EventKind::KernelPanic, "");
+                self.note(
+                    &if is_panic { panic } else { Class::WARN },
+                    &format!("before the last reset: {text}"),
+                );
             }
             (FromDev::Health(health, why), _) => self.give(Input::Health(health, &why)),
             (FromDev::PowerButton, _) => self.give(Input::PowerButton),
             (FromDev::Trouble(text), _) => self.note(&Class::WARN, &text),
-            (FromDev::Line(_) | FromDev::Watchdog { .. }, None) => {
+            (FromDev::Line(_) | FromDev::Watchdog(_), None) => {
                 self.log_invalid_message(Process::Dev);
             }
         }

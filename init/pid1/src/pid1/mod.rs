@@ -37,6 +37,7 @@ mod stalls;
 mod supervise;
 mod versions;
 mod volume;
+mod watchdog;
 
 use std::os::fd::OwnedFd;
 use std::time::Duration;
@@ -56,7 +57,7 @@ use kodo_sys::{AsFd, BorrowedFd, Result, clock};
 use self::gate::Gate;
 use self::key::Key;
 use self::lines::Lines;
-use self::perform::Feeder;
+
 use self::ports::Ports;
 
 pub(crate) use self::processes::Processes;
@@ -128,7 +129,8 @@ pub(crate) struct Pid1 {
     /// Devices of this machine.
     devices: Vec<Device>,
     reload: Reload,
-    watchdog: Option<Feeder>,
+    watchdog: Option<watchdog::Watchdog>,
+    lacks_named_watchdog: bool,
     checks_due: Duration,
     stalls: stalls::Stalls,
     panel: panel::Panel,
@@ -187,6 +189,7 @@ impl Pid1 {
 
             reload: Reload::new(parts.active, parts.running),
             watchdog: None,
+            lacks_named_watchdog: false,
             checks_due: Duration::ZERO,
             stalls: stalls::Stalls::new(),
             panel: panel::Panel::default(),
@@ -260,6 +263,7 @@ impl Pid1 {
         self.drive_versions();
         self.hurry_links(now);
         self.explain_stall(now);
+        self.watch_watchdog(now);
         if now >= self.checks_due {
             self.checks_due = now + CHECKS;
             self.stalls.sample();

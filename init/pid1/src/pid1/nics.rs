@@ -102,6 +102,7 @@ impl Pid1 {
                 format!("the NIC {}", nic.id)
             }
             Part::Port(name) => format!("the port {name}"),
+            Part::Link(nic) => format!("the link of {nic}"),
             Part::Lease => "the address from DHCP".to_owned(),
             Part::Sysctls => "sysctls".to_owned(),
         };

@@ -29,6 +29,8 @@ pub(super) struct Observers {
     journal: Option<Option<OwnedFd>>,
     /// Whether those are still to be written.
     unstored: bool,
+    /// Whether the engine has found that the partition is not another program's.
+    owns_partition: bool,
     /// The uptime at which NTP last confirmed the clock, unless it was disputed since.
     synchronized_at: Option<Duration>,
     clock_problem: Option<String>,
@@ -82,13 +84,20 @@ impl Pid1 {
         }
     }
 
-    /// Has them written, once the engine has found that the partition is not another program's.
-    /// Called regularly.
+    /// Marks the state partition, so that the next boot does not report an unplanned reboot.
+    pub(super) fn record_shutdown(&self) {
+        if self.observers.owns_partition {
+            self.processes.try_send(Process::Disk, &ToDisk::Shutdown);
+        }
+    }
+
+    /// Has the events written. Called regularly.
     pub(super) fn watch_journal(&mut self, status: &Status) {
         let own = status.nodes.iter().find(|node| node.name == status.node);
+        self.observers.owns_partition = own.is_some_and(|node| node.disk == DiskStatus::Kept);
         if let Some(Some(events)) = &self.observers.journal
             && self.observers.unstored
-            && own.is_some_and(|node| node.disk == DiskStatus::Kept)
+            && self.observers.owns_partition
             && self.processes.is_idle(Process::Disk)
         {
             self.observers.unstored = self

@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use kodo_node::ResetCause;
 use kodo_node::io::{
     ActError, Action, Drill, Halt, Input, Output, Reply, ServiceId, Token, VipIndex,
 };
@@ -10,56 +11,15 @@ use kodo_processes::net::ToNet;
 use kodo_processes::probe::Target;
 use kodo_processes::svc::ToSvc;
 use kodo_processes::volume::ToVolume;
-use kodo_processes::{Process, admin as relay, feeder};
+use kodo_processes::{Process, admin as relay};
 use kodo_settings::service::ProbeKind;
 use kodo_sys::machine;
-use kodo_sys::seqpacket::Channel;
-use kodo_sys::watchdog::Watchdog;
 
 use super::Pid1;
 use crate::last_words;
 
 /// Time for the last lines to appear on a slow console before the machine stops.
 const FAREWELL: Duration = Duration::from_millis(300);
-/// Seconds that drivers get to stop their devices before a restart. After that the watchdog resets
-/// the machine.
-const RESTART: u32 = 10;
-
-/// How the watchdog is fed.
-#[derive(Debug)]
-pub(super) enum Feeder {
-    /// Directly: the driver never blocks.
-    Direct(Watchdog),
-    /// Through a process, because the driver may block.
-    Helper(Channel),
-}
-
-impl Feeder {
-    fn feed(&self) {
-        // If this fails the watchdog resets the machine, which is the safe result.
-        let _ = match self {
-            Feeder::Direct(watchdog) => watchdog.feed(),
-            Feeder::Helper(channel) => channel.send(feeder::FEED, None),
-        };
-    }
-
-    /// Gives a restart its time. The driver of a management controller does that by itself.
-    fn restart(&self) {
-        if let Feeder::Direct(watchdog) = self {
-            // If the driver refuses, the restart only ends earlier.
-            let _ = watchdog.set_timeout(RESTART);
-        }
-        self.feed();
-    }
-
-    /// Stops the watchdog before the machine is powered off.
-    fn disarm(self) {
-        let _ = match self {
-            Feeder::Direct(watchdog) => watchdog.disarm(),
-            Feeder::Helper(channel) => channel.send(feeder::DISARM, None).is_ok(),
-        };
-    }
-}
 
 impl Pid1 {
     /// Carries out all outputs of the node.
@@ -126,13 +86,10 @@ impl Pid1 {
                 }
             }
             Output::Persist(serial, table) => self.persist(serial, &table),
-            Output::FeedWatchdog => {
-                if let Some(watchdog) = &self.watchdog {
-                    watchdog.feed();
-                }
-            }
+            Output::FeedWatchdog => self.feed_watchdog(),
             Output::Reset(fatal) => {
                 self.gate.close();
+                self.announce_reset(ResetCause::Fatal(fatal));
                 last_words::reset(fatal);
             }
             Output::Halt(halt) => self.halt(halt),
@@ -220,25 +177,32 @@ impl Pid1 {
 
     /// Stops the machine. Everything of the cluster is down in order, so nothing here is urgent.
     fn halt(&mut self, halt: Halt) {
+        self.record_shutdown();
         kodo_sys::clock::sleep(FAREWELL);
         let result = match halt {
             Halt::PowerOff => {
-                if let Some(watchdog) = self.watchdog.take() {
-                    watchdog.disarm();
-                }
+                self.disarm_watchdog();
                 machine::power_off()
             }
             Halt::Reboot => {
-                if let Some(watchdog) = &self.watchdog {
-                    watchdog.restart();
-                }
+                self.extend_watchdog();
                 machine::reset()
             }
         };
         panic!("the machine does not stop: {result:?}");
     }
 
+    /// Sends the other nodes the cause of the reset that follows.
+    fn announce_reset(&mut self, cause: ResetCause) {
+        for (port, frame) in self.node.reset_notices(cause) {
+            self.ports.send(port, &frame);
+        }
+    }
+
     fn drill(&mut self, drill: Drill) {
+        if drill != Drill::ServiceKill {
+            self.announce_reset(ResetCause::Drill(drill));
+        }
         match drill {
             Drill::ServiceKill => {
                 let _ = self.processes.send(Process::Svc, &ToSvc::Drill);

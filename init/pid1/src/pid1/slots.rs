@@ -204,7 +204,7 @@ impl Pid1 {
         let status = kodo_api::Status { image, ..status.into() };
         let started = status.groups.iter().filter(|group| group.state == GroupState::Started);
         let sample = Sample {
-            defect: Defect::of(&status),
+            defect: Defect::of(&status).or(self.lacks_named_watchdog.then_some(Defect::NoWatchdog)),
             started: started.map(|group| group.name.clone()).collect(),
             catching_up: loads_files || status.volumes.iter().any(|volume| volume.resync.is_some()),
             indispensable: self.node.is_indispensable(),

@@ -40,9 +40,9 @@ pub enum FromDev {
     LineGone(Line),
     /// The watchdog is open and running, with its timeout set. Attached is the watchdog itself, or,
     /// if feeding it may block, a channel to the process that feeds it.
-    Watchdog { name: String, granted: Duration, caused_last_reset: bool, through_helper: bool },
-    /// There is no watchdog, and why.
-    NoWatchdog(String),
+    Watchdog(FoundWatchdog),
+    /// There is no watchdog. `is_named`: the cluster file names its driver.
+    NoWatchdog { why: String, is_named: bool },
     /// The drivers of all devices that existed at boot are loaded: number of modules, and the time
     /// that it took.
     Settled { modules: usize, took: Duration },
@@ -51,7 +51,7 @@ pub enum FromDev {
     /// To `Enrol`: done, or why not.
     Enrolled(Token, Result<(), String>),
     /// The kernel's last messages before this boot, from pstore.
-    LastWords(String),
+    LastWords { text: String, is_panic: bool },
     /// The power button was pressed.
     PowerButton,
     /// The health of the machine, and the reason if it is not green. Repeated while it is not
@@ -69,4 +69,13 @@ pub struct Nic {
     pub index: u32,
     pub mac: [u8; 6],
     pub pci: Option<String>,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct FoundWatchdog {
+    pub name: String,
+    /// The longest time from the last feeding to the reset.
+    pub granted: Duration,
+    pub caused_last_reset: bool,
+    pub through_helper: bool,
 }

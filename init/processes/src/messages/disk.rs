@@ -9,6 +9,8 @@ pub enum ToDisk {
     Find(String),
     /// Write the events that are attached, as memory. Not answered.
     Journal,
+    /// Record for the next boot that this shutdown is graceful. Not answered.
+    Shutdown,
     /// Write a table. Answered by `Written` when it is on the disk.
     Write {
         /// Serial number, which selects the slot.
@@ -33,6 +35,8 @@ pub enum FromDisk {
     },
     /// Follows `Found`. The events on the partition are attached, if it has any.
     Journal,
+    /// The partition had that record.
+    CleanShutdown,
     Gone,
     Trouble(String),
 }

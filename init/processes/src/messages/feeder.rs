@@ -1,7 +1,14 @@
-//! Messages from PID 1 to the process that feeds a slow watchdog.
+//! Messages between PID 1 and the process that feeds a slow watchdog.
 
-/// Message of PID 1: feed the watchdog.
-pub const FEED: &[u8] = b"f";
+use serde::{Deserialize, Serialize};
 
-/// Message of PID 1: stop the watchdog, because the machine is being switched off.
-pub const DISARM: &[u8] = b"V";
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ToFeeder {
+    /// Answered by [`Fed`].
+    Feed,
+    /// Stop the watchdog, because the machine is being switched off.
+    Disarm,
+}
+
+/// Whether the driver has accepted a feeding, or its errno.
+pub type Fed = Result<(), i32>;

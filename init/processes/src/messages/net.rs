@@ -47,6 +47,7 @@ pub struct WireSetup {
     pub bond: Option<BondSetup>,
     /// The entries of its NICs' rings for receiving and for sending, where the file sets them.
     pub rings: [Option<u32>; 2],
+    pub link: kodo_settings::network::LinkSettings,
     /// Whether it carries heartbeats, and neither clients nor a volume's data.
     pub is_quiet: bool,
     pub ports: Vec<PortSetup>,
@@ -136,6 +137,8 @@ pub enum Part {
     Nic(u32),
     /// By its name.
     Port(String),
+    /// The link settings of the NIC with this name.
+    Link(String),
     Lease,
     Sysctls,
 }

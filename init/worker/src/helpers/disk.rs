@@ -8,7 +8,8 @@
 //! The partition starts with two slots: pages 0 and 2, and pages 1 and 3. Only a table for many
 //! groups reaches into the second page. The lowest bit of a table's serial number
 //! selects its slot, so the newest table that is certainly on the disk is never overwritten.
-//! Pages 4 to 63 have the newest events, and 192 to 255 the certificates from ACME ([`area`]).
+//! Pages 4 to 63 have the newest events, and 192 to 253 the certificates from ACME ([`area`]).
+//! Page 255 marks a graceful shutdown, until the next boot.
 //! Further on is the latest applied update ([`record`]). This helper reads it at boot; the files
 //! helper writes it.
 
@@ -32,6 +33,8 @@ use super::storage::{Change, Next, Partition, Storage, find};
 const _: () = assert!(SLOT == 2 * PAGE, "a slot has two pages");
 
 const ENODEV: i32 = 19;
+const SHUTDOWN_PAGE: u32 = 255;
+const SHUTDOWN_MARK: &[u8] = b"kodo off";
 
 pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let Some((ToDisk::Find(name), _)) = pid1.receive()? else {
@@ -47,6 +50,12 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
                     // The next write of a table reports a disk that fails.
                     let _ = content(events, JOURNAL)
                         .and_then(|events| area::EVENTS.write(disk, &events));
+                }
+            }
+            Next::Asked(ToDisk::Shutdown, _) => {
+                if let Some((_, disk)) = &helper.open {
+                    // If this fails, the next boot reports an unexplained reboot.
+                    let _ = disk.write(SHUTDOWN_PAGE, &Page::of(SHUTDOWN_MARK));
                 }
             }
             Next::Asked(ToDisk::Find(_), _) => {}
@@ -102,6 +111,11 @@ impl Helper {
                     }
                 };
                 self.pid1.send_with(&found, kept.as_ref().map(OwnedFd::as_fd))?;
+                if disk.read(SHUTDOWN_PAGE).is_ok_and(|page| page == Page::of(SHUTDOWN_MARK))
+                    && disk.write(SHUTDOWN_PAGE, &Page::new()).is_ok()
+                {
+                    self.pid1.send(&FromDisk::CleanShutdown)?;
+                }
                 let events = area::EVENTS.read(&disk).and_then(|events| share(&events).ok());
                 self.open = Some((device.clone(), disk));
                 self.pid1.send_with(&FromDisk::Journal, events.as_ref().map(OwnedFd::as_fd))

@@ -1,14 +1,14 @@
 //! The image's `modules.index`, which maps devices to kernel modules, and loading the modules.
 //!
 //! The image build makes it from the modules' own data. Its lines are `file MODULE PATH`, `dep
-//! MODULE DEP…` (all dependencies, in load order), `alias PATTERN MODULE`, `load MODULE` and
+//! MODULE DEP…` (all dependencies, in load order), `alias PATTERN MODULE`, `load MODULE`, `watchdog MODULE` and
 //! `builtin MODULE`.
 
 use std::collections::{HashMap, HashSet};
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use kodo_sys::Result;
+use kodo_sys::{Result, cmdline};
 
 use super::children;
 
@@ -42,6 +42,8 @@ pub(crate) struct Index {
     tried: HashSet<String>,
     /// Parameters that depend on the cluster file, by module.
     parameters: HashMap<&'static str, String>,
+    /// The driver of the watchdog, if the cluster file names one.
+    pub(crate) watchdog: Option<String>,
     /// Why no module can be loaded.
     pub(crate) trouble: Option<String>,
 }
@@ -83,6 +85,7 @@ impl Index {
                     of_bus.push((pattern.into(), module.into()));
                 }
                 (Some("load"), Some(module), None) => index.always.push(module.into()),
+                (Some("watchdog"), Some(module), None) => index.watchdog = Some(module.into()),
                 // Built-in modules need no loading.
                 _ => {}
             }
@@ -165,7 +168,8 @@ impl Index {
             return Ok(false);
         }
         let parameters = self.parameters.get(module).map_or(parameters(module), String::as_str);
-        kodo_sys::module::load(&self.directory.join(file), parameters)?;
+        let all = [parameters, &cmdline::module_parameters(&cmdline::read(), module)].join(" ");
+        kodo_sys::module::load(&self.directory.join(file), &all)?;
         Ok(true)
     }
 }

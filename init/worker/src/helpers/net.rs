@@ -7,6 +7,7 @@
 
 mod gate;
 mod ip;
+mod link_settings;
 mod port;
 mod queues;
 mod sysctl;
@@ -18,7 +19,7 @@ use std::time::Duration;
 
 use kodo_node::io::{ActError, Port};
 use kodo_sys::netlink::Route;
-use kodo_sys::{AsFd, Result, link};
+use kodo_sys::{AsFd, Result, ethtool, link};
 
 use self::gate::Gates;
 use super::Index;
@@ -67,8 +68,8 @@ struct Helper {
     bound: Bound,
     /// The ports that were set up: the index of each, and its lease.
     ports: BTreeMap<Port, (u32, PortSetup, Option<Lease>)>,
-    /// The NICs in use, by their indices.
-    nics: BTreeMap<u32, WireSetup>,
+    /// The NICs in use, by their indices, each with its failed tries to restore its speed.
+    nics: BTreeMap<u32, (WireSetup, u8)>,
     sysctls: sysctl::Sysctls,
 }
 
@@ -95,19 +96,7 @@ impl Helper {
                 });
             }
             ToNet::Ungate => gates.take_off(),
-            ToNet::Nic(index, wire) => {
-                if let Ok(nic) = wire::link(route, &link::of(index))
-                    && let Err(error) = queues::size(&nic.name, wire.rings)
-                {
-                    pid1.send(&FromNet::RingsUnchanged(format!(
-                        "{} keeps its ring sizes: {error}",
-                        nic.name
-                    )))?;
-                }
-                self.nic(index, &wire)?;
-                self.nics.insert(index, wire);
-                self.steer(index)?;
-            }
+            ToNet::Nic(index, wire) => self.add_nic(index, wire)?,
             ToNet::Steer(index) => self.steer(index)?,
             ToNet::Sysctls(wanted) => {
                 let refused = sysctls.apply(&wanted);
@@ -147,14 +136,42 @@ impl Helper {
         Ok(())
     }
 
-    /// Assigns the packets of the NIC with this index to processors, and reports the result to
+    /// Tunes a NIC that has appeared, and brings it up with its ports.
+    fn add_nic(&mut self, index: u32, wire: WireSetup) -> Result<()> {
+        let name = match wire::link(&mut self.route, &link::of(index)) {
+            Ok(nic) => nic.name,
+            Err(error) => {
+                return self.pid1.send(&FromNet::Unusable(Part::Nic(index), error.to_string()));
+            }
+        };
+        if let Err(error) = queues::size(&name, wire.rings) {
+            self.pid1
+                .send(&FromNet::RingsUnchanged(format!("{name} keeps its ring sizes: {error}")))?;
+        }
+        let mut refused = link_settings::apply(&name, &wire.link);
+        self.nic(index, &wire)?;
+        // Some drivers take these settings only while the NIC is up.
+        if !refused.is_empty() || ethtool::pause(&name) == Some(wire.link.pause != Some(true)) {
+            refused = link_settings::apply(&name, &wire.link);
+        }
+        if !refused.is_empty() {
+            self.pid1.send(&FromNet::Unusable(Part::Link(name), refused.join("; ")))?;
+        }
+        self.nics.insert(index, (wire, 0));
+        self.steer(index)
+    }
+
+    /// Assigns the packets of the NIC with this index to processors, checks its speed, and reports the result to
     /// PID 1. Does nothing if the NIC is not in use or is gone.
     fn steer(&mut self, index: u32) -> Result<()> {
-        let (Some(wire), Ok(nic)) =
-            (self.nics.get(&index), wire::link(&mut self.route, &link::of(index)))
+        let (Some((wire, tries)), Ok(nic)) =
+            (self.nics.get_mut(&index), wire::link(&mut self.route, &link::of(index)))
         else {
             return Ok(());
         };
+        if let Some(why) = link_settings::restore_speed(&nic.name, &wire.link, tries) {
+            self.pid1.send(&FromNet::Unusable(Part::Link(nic.name.clone()), why))?;
+        }
         let turn = wire.ports.first().map_or(0, |port| port.port.0.into());
         self.pid1.send(&FromNet::Queues(index, queues::steer(&nic.name, wire, turn)))
     }

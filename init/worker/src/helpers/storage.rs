@@ -155,9 +155,7 @@ impl Partition {
 /// The partitions with this name; those of internal disks come first. If the node booted from a
 /// `kodo.img`, USB drives with another image are ignored: they have partitions of the same names.
 pub(super) fn find(name: &str) -> Vec<Partition> {
-    let command_line = fs::read_to_string("/proc/cmdline").unwrap_or_default();
-    let running = kodo_sys::cmdline::value(command_line.split_ascii_whitespace(), PARAMETER);
-    usable(Path::new(CLASS), name, running, |slot| {
+    usable(Path::new(CLASS), name, kodo_sys::cmdline::parameter(PARAMETER).as_deref(), |slot| {
         let page = Disk::open(&Path::new("/dev").join(&slot.device)).ok()?.read(0).ok()?;
         Some(Label::read(&page.0)?.image)
     })

@@ -33,7 +33,7 @@ pub(super) fn wires(cluster: &Cluster, node: &Node) -> Vec<WirePlan> {
             lacp: bond.mode == BondMode::Lacp,
             hashes_ports: nic.tuning.hashes_ports,
         });
-        let setup = WireSetup { bond, rings, is_quiet, ports: vec![port] };
+        let setup = WireSetup { bond, rings, link: nic.link.clone(), is_quiet, ports: vec![port] };
         wires.push(WirePlan { nics: nic.nics().to_vec(), setup });
     }
     wires

@@ -100,6 +100,8 @@ pub(crate) struct World {
     pub(crate) reloads: Vec<usize>,
     /// The requests of each node to its helpers.
     pub(crate) acts: Vec<(usize, Action)>,
+    /// Until then, the first node is cut off and removes no VIP, as while a driver resets its NIC.
+    pub(crate) resetting_until: Duration,
 }
 
 /// Runs `f`, which must not allocate.
@@ -142,6 +144,7 @@ impl World {
             claims: Vec::new(),
             reloads: Vec::new(),
             acts: Vec::new(),
+            resetting_until: Duration::ZERO,
         }
     }
 
@@ -159,7 +162,7 @@ impl World {
         self.give(n, Input::LineReady(Line(0), true));
         self.give(n, Input::Gate(true));
         let granted = Duration::from_secs(5);
-        self.give(n, Input::Watchdog { granted, name: "made-up timer" });
+        self.give(n, Input::Watchdog { granted, name: "made-up timer", is_armed: true });
         self.give(n, Input::Note(&Class::INFO, "boot: a note of PID 1"));
         let disk = self.disk.clone();
         self.give(n, Input::StateFound([&disk, &[]]));
@@ -182,8 +185,15 @@ impl World {
     }
 
     fn perform(&mut self, n: usize, output: Output) {
-        let soon = self.now + Duration::from_millis(1);
-        let mut send = |to, message| self.on_the_way.push_back((soon, to, message));
+        let soon = match output {
+            Output::Packet(..) | Output::Serial(..) if self.now < self.resetting_until => return,
+            Output::Act(_, Action::Unbind(_)) if n == 0 => self.now.max(self.resetting_until),
+            _ => self.now,
+        } + Duration::from_millis(1);
+        let mut send = |to, message| {
+            let place = self.on_the_way.partition_point(|(at, ..)| *at <= soon);
+            self.on_the_way.insert(place, (soon, to, message));
+        };
         match output {
             Output::Packet(port, frame) => {
                 send(1 - n, Message::Packet(port, frame.to_vec()));

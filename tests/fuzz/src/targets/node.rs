@@ -97,7 +97,11 @@ impl World {
                 world.input(at, Input::Carrier(Port(port), true));
             }
             world.input(at, Input::LineReady(Line(0), true));
-            let watchdog = Input::Watchdog { granted: Duration::from_secs(5), name: "i6300esb" };
+            let watchdog = Input::Watchdog {
+                granted: Duration::from_secs(5),
+                name: "i6300esb",
+                is_armed: true,
+            };
             world.input(at, watchdog);
         }
         world
@@ -228,7 +232,7 @@ impl World {
                 .input(at, Input::Probed(Token(program.byte().into()), Err(ProbeError::Timeout))),
             4 => {
                 let granted = Duration::from_millis(u64::from(program.byte()) * 100);
-                self.input(at, Input::Watchdog { granted, name: "softdog" });
+                self.input(at, Input::Watchdog { granted, name: "softdog", is_armed: true });
             }
             _ => {
                 // A machine outside the cluster, or the other node's hardware, claims the VIP.

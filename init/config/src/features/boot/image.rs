@@ -1,15 +1,17 @@
-//! The keys of `[cluster]` that only the image builder reads: `suite`, `console`, `modules` and
-//! `microcode`. They are not part of the file's hash, so a rolling update can change them.
+//! The keys of `[cluster]` that only the image builder reads: `suite`, `console`, `modules`,
+//! `kernel_parameters` and `microcode`. They are not part of the file's hash, so a rolling update can change them.
 
 use core::fmt;
 
 use toml::Spanned;
 
+use super::parameters::{self, Parameter};
 use crate::cluster::{Console, Firmware, Image, Microcode, Suite};
 use crate::diagnostic::Sink;
 use crate::features::node::Nodes;
+use crate::shared::changes::each;
 use crate::shared::check::take;
-use crate::shared::value::{Choice, Parse, ParseError, Text};
+use crate::shared::value::{Choice, Module, Parse, ParseError, Text};
 
 /// The rates of a console that GRUB supports, too.
 const BAUDS: [u32; 5] = [9_600, 19_200, 38_400, 57_600, 115_200];
@@ -62,26 +64,6 @@ impl Parse for Console {
     }
 }
 
-/// The name of a kernel module.
-#[derive(Debug)]
-pub(crate) struct Module(String);
-
-impl Parse for Module {
-    const WHAT: &'static str = "the name of a kernel module in quotes";
-
-    fn parse(text: &str) -> Result<Self, ParseError> {
-        let name = text.replace('-', "_");
-        if !name.is_empty() && name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_') {
-            return Ok(Self(name));
-        }
-        Err(ParseError {
-            message: format!("{text:?} is not the name of a kernel module"),
-            help: Some("write the name that `lsmod` prints, such as \"arcmsr\"".into()),
-            fix: None,
-        })
-    }
-}
-
 /// Parses the keys.
 pub(crate) fn read(
     sink: &mut Sink<'_>,
@@ -89,6 +71,7 @@ pub(crate) fn read(
     console: Option<Text<Console>>,
     modules: Option<Vec<Text<Module>>>,
     microcode: Option<Text<Microcode>>,
+    parameters: Option<Vec<Text<Parameter>>>,
 ) -> Image {
     fn value<T>(sink: &mut Sink<'_>, text: Option<Text<T>>) -> Option<T> {
         take(sink, text?).map(Spanned::into_inner)
@@ -98,6 +81,8 @@ pub(crate) fn read(
         suite: value(sink, suite),
         console: value(sink, console).unwrap_or_default(),
         modules: modules.filter_map(|name| Some(value(sink, Some(name))?.0)).collect(),
+        kernel_parameters: parameters::read(sink, parameters),
+        watchdog_driver: None,
         microcode: value(sink, microcode).unwrap_or_default(),
     }
 }
@@ -117,12 +102,12 @@ pub(crate) fn validate(sink: &mut Sink<'_>, image: &Image, nodes: &Nodes) {
 
 impl Image {
     /// The keys with their values, for the list of changes.
-    pub(crate) fn keys(&self) -> [(&'static str, String); 4] {
-        let modules = self.modules.join(", ");
+    pub(crate) fn keys(&self) -> [(&'static str, String); 5] {
         [
             ("suite", self.suite.unwrap_or_default().to_string()),
             ("console", self.console.to_string()),
-            ("modules", if modules.is_empty() { "none".to_owned() } else { modules }),
+            ("modules", each(&self.modules)),
+            ("kernel_parameters", each(&self.kernel_parameters)),
             ("microcode", self.microcode.word().to_owned()),
         ]
     }

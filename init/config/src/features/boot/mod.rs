@@ -3,3 +3,5 @@
 pub(crate) mod image;
 pub(crate) mod network;
 mod range;
+
+pub(crate) mod parameters;

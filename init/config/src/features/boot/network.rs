@@ -7,7 +7,7 @@ use core::ops::Range;
 use kodo_settings::network::NicId;
 use toml::Spanned;
 
-use crate::cluster::{BootRange, Cluster, NicRole, Node};
+use crate::cluster::{BondMode, BootRange, Cluster, NicRole, Node};
 use crate::diagnostic::Sink;
 
 /// Refuses keys in the text of the cluster file: machines fetch that text too.
@@ -95,6 +95,19 @@ pub(crate) fn validate(sink: &mut Sink<'_>, range: &Spanned<BootRange>, cluster:
         sink.warning(place(), "every x86 machine that boots from this LAN gets the nodes' image")
             .because(format!("{} has a LAN NIC without `mac`, so its DHCP requests cannot be told from those of other machines", node.name))
             .help("identify every LAN NIC by its `mac`");
+    }
+    let has_lacp = |node: &&Node| {
+        Cluster::ports(node, NicRole::Lan)
+            .flat_map(|(_, nic)| &nic.bond)
+            .any(|bond| bond.mode == BondMode::Lacp)
+    };
+    if let Some(node) = cluster.nodes.iter().find(has_lacp) {
+        sink.warning(
+            place(),
+            format!("{} may not be able to boot through its 802.3ad bond", node.name),
+        )
+        .because("firmware does not negotiate LACP, so the switch may block its ports")
+        .help("enable LACP fallback on the switch, or use `bond_mode = \"active-backup\"`");
     }
     if cluster.enrolled {
         return;

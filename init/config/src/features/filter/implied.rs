@@ -114,7 +114,11 @@ pub(super) fn listeners(
         add(
             &lines.boot,
             "network boot".into(),
-            Traffic { udp: Ports::each([67, 69, 4011]), ..none() },
+            Traffic {
+                udp: Ports::each([67, 69, 4011]),
+                tcp: Ports::each([kodo_settings::image::BOOT_HTTP_PORT]),
+                ..none()
+            },
         );
     }
     all

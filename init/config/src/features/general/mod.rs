@@ -19,11 +19,12 @@ use crate::cluster::{
     BootRange, Console, EvenSplit, Firmware, Image, Microcode, Profile, SplitBrain, Suite,
 };
 use crate::diagnostic::Sink;
-use crate::features::boot::image::{self, Module};
+use crate::features::boot::image;
+use crate::features::boot::parameters::Parameter;
 use crate::shared::check::{take, take_all};
 use crate::shared::entry::Entry;
 use crate::shared::secrets::Loader;
-use crate::shared::value::{Choice, Hex256, Name, Text};
+use crate::shared::value::{Choice, Hex256, Module, Name, Text};
 
 /// `[cluster]`
 #[derive(Debug, Deserialize)]
@@ -50,6 +51,7 @@ pub(crate) struct Table {
     pub(crate) suite: Option<Text<Suite>>,
     pub(crate) console: Option<Text<Console>>,
     pub(crate) modules: Option<Vec<Text<Module>>>,
+    pub(crate) kernel_parameters: Option<Vec<Text<Parameter>>>,
     pub(crate) microcode: Option<Text<Microcode>>,
 }
 
@@ -148,7 +150,14 @@ pub(crate) fn general(sink: &mut Sink<'_>, table: Entry<Table>, load: Loader<'_>
         boot_range: raw.boot_range.and_then(|text| take(sink, text)),
         enrolled: raw.enrolled,
         firmware: raw.firmware.and_then(|text| take(sink, text)),
-        image: image::read(sink, raw.suite, raw.console, raw.modules, raw.microcode),
+        image: image::read(
+            sink,
+            raw.suite,
+            raw.console,
+            raw.modules,
+            raw.microcode,
+            raw.kernel_parameters,
+        ),
         key,
     }
 }

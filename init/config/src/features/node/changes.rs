@@ -100,6 +100,7 @@ pub(crate) fn port(nic: &Nic) -> String {
         forward,
         dhcp,
         tuning,
+        link,
     } = nic;
     let addresses = if *dhcp { "by DHCP".to_owned() } else { each(addresses) };
     let nics = each(nic.nics());
@@ -115,7 +116,7 @@ pub(crate) fn port(nic: &Nic) -> String {
         tuning.hashes_ports.then(|| "bond_hash layer3+4".to_owned()),
         forward.then(|| "forwards".to_owned()),
     ];
-    each(parts.into_iter().flatten())
+    each(parts.into_iter().chain(super::network::link::describe(link)).flatten())
 }
 
 fn line(serial: &Serial) -> String {

@@ -10,21 +10,23 @@ use toml::Spanned;
 use crate::cluster::Cluster;
 use crate::cluster::{Profile, Watchdog};
 use crate::diagnostic::Sink;
-use crate::shared::changes::{List, Takes, time};
+use crate::shared::changes::{List, Takes, or_none, time};
 use crate::shared::check::take;
 use crate::shared::entry::Entry;
-use crate::shared::value::Text;
+use crate::shared::value::{Module, Text};
 
 /// `[watchdog]`
 #[derive(Debug, Default, Deserialize)]
 pub(crate) struct Table {
     pub(crate) timeout: Option<Text<Duration>>,
     pub(crate) softdog: Option<Spanned<bool>>,
+    pub(crate) driver: Option<Text<Module>>,
 }
 
 /// `[watchdog]`, with the place of `softdog`.
 pub(crate) struct WatchdogChecked {
     pub(crate) value: Watchdog,
+    pub(crate) driver: Option<String>,
     /// The place of `softdog = true`, which accepts the kernel's own timer.
     pub(crate) softdog: Option<Range<usize>>,
 }
@@ -37,8 +39,14 @@ pub(crate) fn read(
 ) -> Option<WatchdogChecked> {
     let raw = table.map(|table| table.value).unwrap_or_default();
     let softdog = raw.softdog.filter(|softdog| *softdog.get_ref());
+    let driver = raw.driver.and_then(|text| take(sink, text));
+    if let Some(driver) = driver.as_ref().filter(|driver| driver.get_ref().0 == "softdog") {
+        sink.error(driver, "`driver` names a hardware watchdog")
+            .help("write `softdog = true` instead");
+    }
     let checked = |timeout| WatchdogChecked {
         value: Watchdog { timeout, softdog: softdog.is_some() },
+        driver: driver.map(|driver| driver.into_inner().0),
         softdog: softdog.as_ref().map(Spanned::span),
     };
     let Some(text) = raw.timeout else {
@@ -86,6 +94,7 @@ pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
         vec![
             ("timeout", Takes::Images, time(timeout)),
             ("softdog", Takes::Images, softdog.to_string()),
+            ("driver", Takes::Images, or_none(&file.image.watchdog_driver)),
         ]
     };
     list.rows("watchdog", both.map(rows));

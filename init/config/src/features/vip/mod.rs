@@ -287,7 +287,10 @@ impl Cluster {
 
     /// The time within which the net helper binds or removes a VIP, behind all the others.
     pub(crate) fn bind_timeout(&self) -> Duration {
+        /// Time for which a driver may hold the kernel's network lock, as it does while it resets its NIC.
+        const NETWORK_LOCK: Duration = Duration::from_secs(15);
         let time = |cidr: &Cidr| if cidr.address.is_ipv4() { BIND_IPV4 } else { BIND_IPV6 };
-        self.act_timeout() + self.vip_addresses().skip(FEW).map(time).sum::<Duration>()
+        self.act_timeout().max(NETWORK_LOCK)
+            + self.vip_addresses().skip(FEW).map(time).sum::<Duration>()
     }
 }

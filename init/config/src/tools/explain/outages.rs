@@ -4,7 +4,7 @@ use core::time::Duration;
 
 use super::bounds::Bounds;
 use super::{routed, waits};
-use crate::cluster::{Cluster, Group};
+use crate::cluster::{Cluster, Group, Nic};
 
 /// How long the clients of a group wait at most, apart from the time in which members stop and start.
 #[derive(Clone, Copy, Debug, Default)]
@@ -71,7 +71,7 @@ impl Outages {
                 .unwrap_or_default(),
             node,
             cable: if has_other_path && withdrawal.is_none() {
-                waits::cable_patience(cluster)
+                Nic::LATE_CARRIER + waits::cable_patience(cluster)
             } else {
                 node
             },

@@ -6,7 +6,7 @@ use kodo_settings::time::Show;
 use super::bounds::{Bounds, kinds};
 use super::page::{Page, ms};
 use super::routed;
-use crate::cluster::{Bond, Cluster, Group, Member, Service, SplitBrain};
+use crate::cluster::{Bond, Cluster, Group, Member, Nic, Service, SplitBrain};
 
 /// Explains every failure of a single machine or cable.
 pub(super) fn failures(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
@@ -121,6 +121,8 @@ fn moved(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
     let wait = format!("{} + stop + S", ms(patience));
     page.case("The active node's LAN cable is pulled, another path is up", &wait, &lan);
     networks(page, cluster, patience);
+    page.case("The pulled cable is gigabit copper (1000BASE-T)", &format!("up to {} more", ms(Nic::LATE_CARRIER)),
+"The NIC may report the lost carrier this late. Until then, a bond also keeps sending into that cable.");
 }
 
 /// Adds the case of a node that cannot reach its real servers to the page, if the cluster has any.

@@ -3,8 +3,10 @@
 use std::fs;
 use std::path::Path;
 
+/// Begins the line with the reason of a panic.
+pub(super) const PANIC: &str = "Kernel panic";
 /// Parts of lines that explain why a machine stopped.
-const TELLING: [&str; 4] = ["kodo: ", "Kernel panic", "watchdog: ", "BUG: "];
+const TELLING: [&str; 4] = ["kodo: ", PANIC, "watchdog: ", "BUG: "];
 /// Number of lines passed on. The newest ones matter most.
 const LINES: usize = 6;
 
@@ -14,7 +16,7 @@ pub(super) fn last_words(store: &Path) -> Vec<String> {
     let mut names: Vec<_> = super::children(store);
     // Within one kind, names like `dmesg-efi-16…` sort by age.
     names.sort();
-    let mut words = Vec::new();
+    let mut words = Vec::<String>::new();
     for path in names {
         let text = fs::read(&path).unwrap_or_default();
         for line in String::from_utf8_lossy(&text).lines() {
@@ -25,6 +27,8 @@ pub(super) fn last_words(store: &Path) -> Vec<String> {
         // If this fails, the next record may find no room. There is no other consequence.
         let _ = fs::remove_file(&path);
     }
+    // The parts of one record sort newest first, so older lines could displace the panic.
+    words.sort_by_key(|line| line.contains(PANIC));
     words.split_off(words.len().saturating_sub(LINES))
 }
 

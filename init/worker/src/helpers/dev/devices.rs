@@ -24,9 +24,10 @@ fn describe(path: &Path) -> Option<Device> {
         let text = fs::read_to_string(path.join(file)).ok()?;
         Some(text.trim().trim_start_matches("0x").to_owned())
     };
-    let kind = match read("class")?.get(..2)? {
-        "01" => DeviceKind::Disk,
-        "02" => DeviceKind::Network,
+    let kind = match read("class")?.get(..4)?.split_at(2) {
+        // Storage controllers, and hosts for SD cards and eMMC.
+        ("01", _) | ("08", "05") => DeviceKind::Disk,
+        ("02", _) => DeviceKind::Network,
         _ => return None,
     };
     let driver = fs::read_link(path.join("driver")).ok();

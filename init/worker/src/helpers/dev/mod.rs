@@ -80,6 +80,8 @@ struct Helper {
     search: Option<Search>,
     /// Whether a watchdog was found.
     guarded: bool,
+    /// Drivers of other watchdogs than the chosen one. They would take its device name, so they wait until it is open.
+    postponed: Option<Vec<String>>,
     buttons: Buttons,
     checkup: Checkup,
 }
@@ -95,6 +97,7 @@ impl Helper {
             pid1,
             poller,
             uevents,
+            postponed: index.watchdog.as_ref().map(|_| Vec::new()),
             index,
             work: VecDeque::new(),
             wanted: HashSet::new(),
@@ -242,6 +245,13 @@ impl Helper {
             return;
         }
         let kind = self.index.kind(module);
+        if let Some(postponed) = &mut self.postponed
+            && kind == Kind::Watchdog
+            && self.index.watchdog.as_deref() != Some(module)
+        {
+            postponed.push(module.to_owned());
+            return;
+        }
         let later = |other: &String| self.index.kind(other) > kind;
         let place = self.work.iter().position(later).unwrap_or(self.work.len());
         self.work.insert(place, module.to_owned());
@@ -285,7 +295,9 @@ impl Helper {
             return Ok(());
         }
         self.uevents()?;
-        if self.wanted.contains("ipmi_si") && watchdog::devices().is_empty() {
+        if let Some(chosen) = self.index.watchdog.clone() {
+            self.want(&chosen);
+        } else if self.wanted.contains("ipmi_si") && watchdog::devices().is_empty() {
             // No alias selects the watchdog of the management controller, and it would take the
             // place of the first one.
             self.want("ipmi_watchdog");
@@ -299,11 +311,10 @@ impl Helper {
             modules: self.loaded,
             took: now.saturating_sub(self.started),
         })?;
-        self.publish_devices()?;
-        for words in crash::last_words(Path::new("/sys/fs/pstore")) {
-            self.pid1.send(&FromDev::LastWords(words))?;
+        for text in crash::last_words(Path::new("/sys/fs/pstore")) {
+            self.pid1.send(&FromDev::LastWords { is_panic: text.contains(crash::PANIC), text })?;
         }
-        Ok(())
+        self.publish_devices()
     }
 
     /// Sends PID 1 the list of PCI devices if it has changed. Sends nothing until the drivers of
@@ -375,6 +386,7 @@ impl Helper {
         };
         self.search = None;
         self.guarded = device.is_some();
+        self.work.extend(self.postponed.take().into_iter().flatten());
         let device = device.as_ref().map(AsFd::as_fd);
         self.pid1.send_with(&found, device)
     }

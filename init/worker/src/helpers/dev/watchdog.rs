@@ -1,6 +1,6 @@
 //! The search for a watchdog.
 //!
-//! Owns the order of preference. A hardware watchdog with its own driver comes first, then one on
+//! Owns the order of preference, unless the cluster file names a driver. A hardware watchdog with its own driver comes first, then one on
 //! the management controller (IPMI). The kernel's software timer is used only if the cluster file
 //! allows it and no other watchdog appeared in time, because it cannot reset a dead kernel. The
 //! watchdog is opened here, and [`countdown`] chooses its timeout.
@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kodo_processes::Process;
-use kodo_processes::dev::FromDev;
+use kodo_processes::dev::{FoundWatchdog, FromDev};
 use kodo_processes::spawn::{self, Place};
 use kodo_sys::watchdog::Watchdog;
 use kodo_sys::{AsFd as _, Result, clock, seqpacket};
@@ -20,6 +20,8 @@ use crate::helpers::index::Index;
 
 /// Interval of the search while nothing is found.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
+/// The time that is assumed for a feeding if the BMC does not answer at boot.
+const SLOW_FEEDING: Duration = Duration::from_millis(250);
 
 /// The result of a search, as PID 1 gets it, with the descriptor that is attached.
 pub(super) type Found = (FromDev, Option<OwnedFd>);
@@ -72,10 +74,12 @@ impl Search {
             }
         }
         let why = match self.troubles.is_empty() {
-            true => "no device".into(),
+            true => index.watchdog.as_ref().map_or("no device".into(), |driver| {
+                format!("the driver {driver} of `[watchdog]` finds no device")
+            }),
             false => self.troubles.join("; "),
         };
-        Some((FromDev::NoWatchdog(why), None))
+        Some((FromDev::NoWatchdog { why, is_named: index.watchdog.is_some() }, None))
     }
 
     fn open(&self, path: &Path) -> Result<Found> {
@@ -86,7 +90,7 @@ impl Search {
         let through_helper = name == "IPMI";
         // When PID 1 stops, one feeding may be in progress and another one waiting.
         let delay = match through_helper {
-            true => 2 * feeding(&watchdog)?,
+            true => 2 * feeding(&watchdog).unwrap_or(SLOW_FEEDING),
             false => Duration::ZERO,
         };
         let latest = |timeout| countdown::latest_reset(&name, timeout) + delay;
@@ -95,13 +99,15 @@ impl Search {
             Some(granted) => granted,
             None => latest(watchdog.timeout()?),
         };
-        watchdog.feed()?;
+        // Closing it now would leave it running. PID 1 reports errors that last.
+        let _ = watchdog.feed();
         let caused_last_reset = watchdog.caused_last_reset().unwrap_or(false);
         let descriptor = match through_helper {
             true => helper(watchdog)?,
             false => watchdog.into_fd(),
         };
-        let found = FromDev::Watchdog { name, granted, caused_last_reset, through_helper };
+        let found =
+            FromDev::Watchdog(FoundWatchdog { name, granted, caused_last_reset, through_helper });
         Ok((found, Some(descriptor)))
     }
 }
@@ -139,7 +145,7 @@ fn is_software(device: &Path) -> bool {
 fn helper(watchdog: Watchdog) -> Result<OwnedFd> {
     let (ours, theirs) = seqpacket::pair()?;
     let device = watchdog.into_fd();
-    // If the process ends, the watchdog is no longer fed.
+
     spawn::start(
         Process::Feeder,
         &theirs,

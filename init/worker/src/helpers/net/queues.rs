@@ -4,6 +4,7 @@
 //! priority of PID 1. With several processors, those of a LAN stay away from the reserved one. Where that
 //! is impossible or wasteful, they are handled in threads, which PID 1 preempts.
 
+use std::collections::BTreeSet;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -55,7 +56,8 @@ fn interrupts(nic: &str) -> Vec<PathBuf> {
     }
     let numbers =
         names_in(sysfs_path(nic, if is_virtio { "device/../msi_irqs" } else { "device/msi_irqs" }));
-    numbers
+    BTreeSet::from_iter(numbers.filter_map(|number| number.parse::<u32>().ok()))
+        .into_iter()
         .map(|number| PathBuf::from(format!("/proc/irq/{number}/smp_affinity_list")))
         .filter(|path| path.exists())
         .collect()
@@ -73,7 +75,10 @@ pub(super) fn size(nic: &str, wanted: [Option<u32>; 2]) -> Result<()> {
     let _ = ethtool::limit_queues(nic, unreserved.unwrap_or(QUEUES).min(QUEUES));
     let resize = || {
         let ethtool::Rings { sizes, most } = ethtool::rings(nic)?;
-        let bytes = u64::from(RING) * PAGE * receive_queues(nic).len() as u64;
+        // While the NIC is down, sysfs lists every queue that it could have.
+        let queues =
+            ethtool::receive_queues(nic).map_or(receive_queues(nic).len() as u64, u64::from);
+        let bytes = u64::from(RING) * PAGE * queues;
         let usual =
             if bytes * MEMORY_SHARE <= kodo_sys::memory::total() { RING.min(most[0]) } else { 0 };
         let new = [wanted[0].unwrap_or(sizes[0].max(usual)), wanted[1].unwrap_or(sizes[1])];
@@ -135,17 +140,33 @@ fn plan(
     Some(Steering { interrupts: Processors::from([first]), spread })
 }
 
-/// Restricts interrupts, given by their affinity files, to the `allowed` processors. Each keeps the
-/// allowed part of its affinity, because drivers choose well. If no part is allowed, it gets the
-/// allowed processors that have no dedicated interrupt, or else all allowed ones.
-fn confine(interrupts: &[PathBuf], allowed: &Processors) -> Result<()> {
+/// Chooses one of the `allowed` processors for each interrupt, by its `old` affinity. The kernel would choose by free
+/// vectors, and could put two queues on one processor while another idles.
+///
+/// An interrupt stays within its affinity if it can, because drivers choose well. `turn` lets NICs begin at different processors.
+fn place(old: &[Processors], allowed: &Processors, turn: usize) -> Vec<Processors> {
+    let is_placed = |own: &Processors| own.len() == 1 && own.is_subset(allowed);
+    let mut used = Vec::from_iter(old.iter().filter(|own| is_placed(own)).flatten().copied());
+    let choose = |own: &Processors| {
+        let kept = own & allowed;
+        let candidates = if kept.is_empty() { allowed } else { &kept };
+        let in_turn = candidates.iter().copied().cycle().skip(turn).take(candidates.len());
+        let chosen =
+            in_turn.min_by_key(|candidate| used.iter().filter(|other| *other == candidate).count());
+        used.extend(chosen.filter(|_| !is_placed(own)));
+        Processors::from_iter(chosen)
+    };
+    old.iter().map(choose).collect()
+}
+
+/// Restricts interrupts, given by their affinity files, to the `allowed` processors.
+fn confine(interrupts: &[PathBuf], allowed: &Processors, turn: usize) -> Result<()> {
     let old = Vec::from_iter(interrupts.iter().map(processors::listed));
-    let free = allowed - &old.iter().filter(|own| own.len() == 1).flatten().copied().collect();
-    interrupts.iter().zip(&old).try_for_each(|(path, old)| {
-        let kept = old & allowed;
-        let new = [&kept, &free].into_iter().find(|new| !new.is_empty()).unwrap_or(allowed);
-        if new == old { Ok(()) } else { fs::write(path, processors::list(new)) }
-    })
+    interrupts.iter().zip(&old).zip(place(&old, allowed, turn)).try_for_each(
+        |((path, old), new)| {
+            if new == *old { Ok(()) } else { fs::write(path, processors::list(&new)) }
+        },
+    )
 }
 
 /// Writes a hexadecimal number or mask to sysfs, unless the file has that value already: a write
@@ -174,7 +195,7 @@ pub(super) fn steer(nic: &str, wire: &WireSetup, turn: usize) -> NetQueues {
     if wire.ports.iter().any(|port| port.public || port.forward) {
         let steering = plan(&online, processors::near(nic).as_ref(), queues.len(), turn);
         let steering = steering.filter(|steering| {
-            !interrupts.is_empty() && confine(&interrupts, &steering.interrupts).is_ok()
+            !interrupts.is_empty() && confine(&interrupts, &steering.interrupts, turn).is_ok()
         });
         // Not every driver supports threads.
         let threaded = if steering.is_none() { "1" } else { "0" };
@@ -194,7 +215,8 @@ pub(super) fn steer(nic: &str, wire: &WireSetup, turn: usize) -> NetQueues {
         }
     } else if online.len() > 1 {
         // If this fails, the returned affinities show it.
-        let _ = confine(&interrupts, &if wire.is_quiet { reserved } else { &online - &reserved });
+        let _ =
+            confine(&interrupts, &if wire.is_quiet { reserved } else { &online - &reserved }, turn);
     }
     NetQueues {
         count: queues.len().try_into().unwrap_or(u32::MAX),
@@ -232,6 +254,21 @@ mod tests {
                 expected.map(|lists| lists.map(str::to_owned)),
                 "{online}, {queues} queues"
             );
+        }
+    }
+
+    #[test]
+    fn each_queue_gets_a_processor_of_its_own() {
+        for (old, turn, expected) in [
+            // One interrupt for the link, and three queues.
+            ("0-3 0-3 0-3 0-3", 0, "1 2 3 1"),
+            ("0-3 0-3", 1, "2 3"),
+            ("0 1 2", 0, "3 1 2"),
+            ("2-3 2-3 2-3", 0, "2 3 2"),
+            ("1 2 3 1", 1, "1 2 3 1"),
+        ] {
+            let new = super::place(&Vec::from_iter(old.split(' ').map(parse)), &parse("1-3"), turn);
+            assert_eq!(Vec::from_iter(new.iter().map(list)).join(" "), expected);
         }
     }
 }

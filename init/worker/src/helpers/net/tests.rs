@@ -64,7 +64,13 @@ impl Bench {
     fn set_up(&mut self, nic: u32, port: PortSetup) -> ([u8; 6], Option<String>) {
         let mut answer = self.ask(ToNet::Nic(
             nic,
-            WireSetup { rings: [None; 2], is_quiet: false, bond: None, ports: vec![port] },
+            WireSetup {
+                rings: [None; 2],
+                link: Default::default(),
+                is_quiet: false,
+                bond: None,
+                ports: vec![port],
+            },
         ));
         while let (FromNet::Socket(..), Some(_)) = answer {
             answer = self.pid1.receive().unwrap().unwrap();
@@ -234,6 +240,7 @@ fn a_nic_that_is_gone_takes_no_address_and_carries_none() {
         assert_eq!(bench.bind(0, 0, &[]), Ok(()));
         let wire = WireSetup {
             rings: [None; 2],
+            link: Default::default(),
             is_quiet: false,
             bond: None,
             ports: vec![port(&[], &[])],

@@ -13,6 +13,8 @@ use kodo_processes::Process;
 use kodo_processes::spec::Share;
 use kodo_sys::{Result, processors};
 
+use crate::helpers::children;
+
 /// Bytes that services leave to PID 1, its helpers and the kernel. On a large machine it is a part of the memory,
 /// because the kernel's tables and the NICs' rings grow with it.
 const RESERVE: u64 = 96 << 20;
@@ -166,22 +168,13 @@ impl Cgroup {
         limit(&self.path, "cpu.max", format_args!("{} {CPU_PERIOD}", most(quota)))
     }
 
-    /// With `near_nic`, restricts the cgroup to the processors of the NUMA node of the first NIC
-    /// that is up, preferring LAN ports. Otherwise, or on a machine with one NUMA node, allows all
-    /// processors.
+    /// With `near_nic`, restricts the cgroup to the processors of the NUMA node of the first LAN's NIC.
+    /// Otherwise, or on a machine with one NUMA node, allows all processors.
     pub(super) fn set_cpuset(&self, near_nic: bool) -> Result<()> {
-        let links =
-            fs::read_dir("/sys/class/net").into_iter().flatten().flatten().filter(|_| near_nic);
-        let near = links.filter_map(|link| {
-            let read = |file| fs::read_to_string(link.path().join(file)).unwrap_or_default();
-            // The flags are hexadecimal, and their lowest bit is IFF_UP.
-            let is_used = read("flags").trim().ends_with(['1', '3']);
-            // The NIC of a bond or a VLAN has no alias.
-            let rank = (!read("ifalias").starts_with("lan"), read("ifalias"), link.file_name());
-            Some((rank, processors::near(link.file_name().to_str()?).filter(|_| is_used)?))
-        });
-        let Some((_, near)) = near.min() else { return limit(&self.path, "cpuset.cpus", "\n") };
-        limit(&self.path, "cpuset.cpus", processors::list(&near))
+        let near = near_nic
+            .then(|| processors::near(&first_lan_nic(Path::new("/sys/class/net"))?))
+            .flatten();
+        limit(&self.path, "cpuset.cpus", processors::list(&near.unwrap_or_default()) + "\n")
     }
 
     /// Kills every process in it, including those that are being forked.
@@ -198,6 +191,18 @@ impl Cgroup {
     }
 }
 
+/// The name of the NIC of the port `lan`, below its VLAN and its bond. `links` is their directory in sysfs.
+fn first_lan_nic(links: &Path) -> Option<String> {
+    let is_lan = |link: &PathBuf| {
+        fs::read_to_string(link.join("ifalias")).is_ok_and(|alias| alias.trim() == "lan")
+    };
+    let name = |path: PathBuf| Some(path.file_name()?.to_str()?.to_owned());
+    let below = |link: &String| {
+        let entries = children(&links.join(link)).into_iter().filter_map(name);
+        entries.filter_map(|entry| Some(entry.strip_prefix("lower_")?.to_owned())).min()
+    };
+    std::iter::successors(children(links).into_iter().find(is_lan).and_then(name), below).last()
+}
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -222,5 +227,18 @@ mod tests {
         cgroup.bound(bounds).unwrap();
         assert_eq!(written(), ["100", "max", "max 100000", "1"]);
         fs::remove_dir_all(root).unwrap();
+    }
+
+    #[test]
+    fn first_lan_nic_is_found_below_its_vlan_and_bond() {
+        let links = tempfile::tempdir().unwrap();
+        for path in
+            ["bond0/lower_eth0", "bond1/lower_eth2", "bond1/lower_eth3", "vlan0/lower_bond1"]
+        {
+            fs::create_dir_all(links.path().join(path)).unwrap();
+        }
+        fs::write(links.path().join("bond0/ifalias"), "crossover\n").unwrap();
+        fs::write(links.path().join("vlan0/ifalias"), "lan\n").unwrap();
+        assert_eq!(first_lan_nic(links.path()).as_deref(), Some("eth2"));
     }
 }

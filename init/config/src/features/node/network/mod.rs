@@ -3,6 +3,7 @@
 
 pub(crate) mod consistency;
 mod lines;
+pub(crate) mod link;
 pub(crate) mod nic;
 pub(crate) mod paths;
 pub(crate) mod routes;

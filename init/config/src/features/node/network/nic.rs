@@ -4,7 +4,7 @@ use core::net::IpAddr;
 use core::ops::{Range, RangeInclusive};
 
 use kodo_node::limits as node;
-use kodo_settings::network::{Cidr, Mac, NicId, PciAddress};
+use kodo_settings::network::{Cidr, LinkSettings, Mac, NicId, PciAddress};
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -35,6 +35,11 @@ pub(crate) struct Table {
     pub(crate) mtu: Option<Spanned<u16>>,
     pub(crate) rx_ring: Option<Spanned<u16>>,
     pub(crate) tx_ring: Option<Spanned<u16>>,
+    pub(crate) speed: Option<Spanned<u32>>,
+    pub(crate) autoneg: Option<Spanned<bool>>,
+    pub(crate) fec: Option<Spanned<String>>,
+    pub(crate) pause: Option<Spanned<bool>>,
+    pub(crate) disable_offloads: Option<Vec<Spanned<String>>>,
     pub(crate) bond_hash: Option<Text<BondHash>>,
     pub(crate) address: Option<Spanned<OneOrList<Dhcp, Cidr>>>,
     pub(crate) gateway: Option<Vec<Text<IpAddr>>>,
@@ -60,6 +65,7 @@ pub(crate) struct Nic {
     pub(crate) heartbeat: Option<Spanned<Transport>>,
     pub(crate) forward: Option<Range<usize>>,
     tuning: Tuning,
+    pub(super) link: LinkSettings,
     /// Whether it has addresses, and a host may have all of them.
     pub(crate) sound: bool,
 }
@@ -101,6 +107,7 @@ impl Nic {
             forward: self.forward.is_some(),
             dhcp: self.dhcp.is_some(),
             tuning: self.tuning,
+            link: self.link.clone(),
         })
     }
 }
@@ -128,6 +135,7 @@ pub(crate) fn port(sink: &mut Sink<'_>, entry: Entry<Table>, complete: &mut bool
     in_range(sink, raw.vlan.as_ref(), "a VLAN id", VLANS);
     in_range(sink, raw.mtu.as_ref(), "a supported MTU", MTUS);
     let tuning = tuning(sink, &mut raw, bond);
+    let link = super::link::read(sink, &mut raw);
     let written = raw.heartbeat.is_some();
     let heartbeat = raw.heartbeat.and_then(|text| take(sink, text));
     let role = take(sink, raw.role);
@@ -146,6 +154,7 @@ pub(crate) fn port(sink: &mut Sink<'_>, entry: Entry<Table>, complete: &mut bool
         vlan: raw.vlan,
         mtu: raw.mtu,
         tuning,
+        link,
         sound: unusable == 0 && !addresses.is_empty(),
         addresses,
         dhcp,

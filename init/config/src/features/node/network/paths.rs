@@ -1,6 +1,7 @@
 //! Heartbeat paths: finds the ports and lines that belong to the same network or cable.
 
 use core::ops::Range;
+use core::time::Duration;
 
 use kodo_engine::{codec, limits, operator};
 
@@ -50,7 +51,7 @@ pub(crate) fn derive(
         return None;
     }
     distinguishable(sink, &paths, list);
-    enough(sink, &paths, list);
+    enough(sink, &paths, list, timing.value.deadtime);
     transport::arrives(sink, list, &paths);
     Some(paths)
 }
@@ -213,7 +214,7 @@ fn distinguishable(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node]) {
 }
 
 /// Refuses too many paths, and warns of nodes that have only one.
-fn enough(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node]) {
+fn enough(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node], deadtime: Duration) {
     let Some(first) = nodes.first() else { return };
     if paths.len() > limits::PATHS {
         sink.error(&first.span, format!("there are {} heartbeat paths", paths.len()))
@@ -248,6 +249,16 @@ fn enough(sink: &mut Sink<'_>, paths: &[Path], nodes: &[Node]) {
         (0..nodes.len()).filter(|node| nodes[*node].runs() && has_one_wire(*node)).collect();
     let [at, ..] = thin[..] else { return };
     let Some(only) = of(at).next() else { return };
+    let carries_heartbeats = |nic: &&super::nic::Nic| nic.transport() != Transport::None;
+    if let Some(bond) =
+        nodes[at].nics.iter().find(carries_heartbeats).filter(|nic| nic.bond.is_some())
+        && nodes.len() > 1
+        && deadtime < Duration::from_secs(1)
+    {
+        sink.warning(&bond.span, "one broken cable of this bond can cause a failover")
+.because("it is the only heartbeat path, and gigabit copper may report a lost carrier only after 750ms")
+.help("add a crossover cable or a serial link, or write `profile = \"patient\"`");
+    }
     match nodes.len() {
         1 => return,
         _ if of(at).count() > 1 => sink

@@ -19,6 +19,15 @@ pub(crate) fn settle(sink: &mut Sink<'_>, nics: &mut [Nic]) {
                 .see(&first.span, "the other port")
                 .help("repeat `bond_mode` in every port on the bond");
         }
+        if let Some(first) = fellows
+            .clone()
+            .next()
+            .filter(|first| nic.link != first.link && nic.link != Default::default())
+        {
+            sink.error(&nic.span, "two ports on one NIC or bond have different link settings")
+.see(&first.span, "the first port")
+.help("write `speed`, `autoneg`, `fec`, `pause` and `disable_offloads` in the first port");
+        }
         let silent = match nic.role.get_ref() {
             NicRole::Lan => fellows.any(|other| other.transport() != Transport::None),
             NicRole::Crossover => false,

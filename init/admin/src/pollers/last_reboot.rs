@@ -1,0 +1,166 @@
+//! Logs why this node's previous boot ended, unless it was shut down.
+//!
+//! The evidence is in the events of all nodes. It arrives from the firmware, the watchdog, the state
+//! partition and the other nodes, each in its own time.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use kodo_api::{Event, EventKind};
+use kodo_node::fact::{Class, Level};
+use tokio::time::{Instant, sleep};
+
+use crate::app::{App, lock, now_ms};
+
+const PAUSE: Duration = Duration::from_secs(5);
+/// Time for evidence, after which the cause counts as unknown.
+const PATIENCE: Duration = Duration::from_secs(20);
+/// Time in which anything of a previous boot is expected.
+const SEARCH: Duration = Duration::from_secs(120);
+const UNKNOWN: &str =
+    "the cause is unknown: a power loss, the reset button, the watchdog or a kernel panic";
+
+#[derive(Debug, PartialEq, Eq)]
+enum Finding {
+    /// No previous boot is known.
+    Nothing,
+    /// It was shut down, or the cause is in the log already.
+    Settled,
+    Unplanned(Option<String>),
+}
+
+pub(crate) async fn explain(app: Arc<App>) {
+    let began = Instant::now();
+    while began.elapsed() < SEARCH {
+        sleep(PAUSE).await;
+        let finding = {
+            let journal = lock(&app.journal);
+            let mut events = journal.newest(usize::MAX);
+            // Stored events are in the future if the clock has gone back.
+            events.truncate(events.partition_point(|event| event.time_ms <= now_ms()));
+            find(&events, &journal.own().node, &journal.own().boot)
+        };
+        match finding {
+            Finding::Settled if began.elapsed() >= PATIENCE => return,
+            Finding::Unplanned(cause) if cause.is_some() || began.elapsed() >= PATIENCE => {
+                let mut text = format!("unplanned reboot: {}", cause.as_deref().unwrap_or(UNKNOWN));
+                text.truncate(text.floor_char_boundary(kodo_node::limits::LOG_TEXT));
+                return app
+                    .node
+                    .note(Class::new(Level::Warn, EventKind::UnplannedReboot, ""), &text)
+                    .await;
+            }
+            _ => {}
+        }
+    }
+}
+
+/// What `events`, in the order of their times, show of the end of the boot before this one.
+fn find(events: &[Event], node: &str, boot: &str) -> Finding {
+    // Without the first line, this process has restarted long after the boot.
+    let Some(start) = events.iter().position(|event| event.boot == boot && event.seq == 0) else {
+        return Finding::Nothing;
+    };
+    let concerns_node =
+        |event: &&Event| event.peer == node || (event.node == node && event.peer.is_empty());
+    let begins_boot = |event: &Event| match event.node == node {
+        true => event.seq == 0,
+        false => event.kind == EventKind::NodeUp,
+    };
+    let before = events[..start].iter().rev().filter(concerns_node);
+    let has_run = before.clone().any(|event| {
+        event.node == node || matches!(event.kind, EventKind::NodeUp | EventKind::NodeDead)
+    });
+    let ending = before.take_while(|event| !begins_boot(event));
+    let mut evidence = Vec::from_iter(ending.filter(|event| {
+        matches!(
+            event.kind,
+            EventKind::NodeLeft | EventKind::ResetAnnounced | EventKind::NodeFenced
+        )
+    }));
+    evidence.reverse();
+    evidence.extend(
+        events[start..]
+            .iter()
+            .filter(|event| event.boot == boot || event.peer == node)
+            .filter(concerns_node),
+    );
+    // A boot that crashed early may have followed a graceful shutdown.
+    let has_crashed = evidence
+        .iter()
+        .any(|event| matches!(event.kind, EventKind::WatchdogReset | EventKind::KernelPanic));
+    let mut causes = Vec::new();
+    for event in evidence {
+        let cause = match event.kind {
+            EventKind::NodeLeft | EventKind::CleanShutdown if !has_crashed => {
+                return Finding::Settled;
+            }
+            EventKind::UnplannedReboot => return Finding::Settled,
+            EventKind::NodeFenced if has_run => format!("{} fenced it", event.node),
+            EventKind::ResetAnnounced | EventKind::WatchdogReset | EventKind::KernelPanic => {
+                event.text.clone()
+            }
+            _ => continue,
+        };
+        causes.extend((!causes.contains(&cause)).then_some(cause));
+    }
+    match causes.is_empty() {
+        false => Finding::Unplanned(Some(causes.join("; "))),
+        true if has_run => Finding::Unplanned(None),
+        true => Finding::Nothing,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use kodo_api::EventKind::{
+        CleanShutdown, KernelPanic, NodeDead, NodeFenced, NodeLeft, NodeUp, Other, ResetAnnounced,
+    };
+
+    use super::*;
+
+    /// An event in a boot such as `a2`, the second one of node `a`. The events of `b` are about `a`.
+    fn event(&(boot, kind): &(&str, EventKind)) -> Event {
+        Event {
+            node: boot[..1].into(),
+            boot: boot.into(),
+            seq: (kind != Other).into(),
+            time_ms: 0,
+            level: kodo_api::Level::Info,
+            kind,
+            subject: String::new(),
+            peer: if boot == "b" { "a" } else { "" }.into(),
+            duration_ms: None,
+            text: format!("{kind:?}"),
+        }
+    }
+
+    #[test]
+    fn only_the_end_of_the_previous_boot_counts() {
+        let (boots, known) = (("a2", Other), |cause: &str| Finding::Unplanned(Some(cause.into())));
+        for (events, expected) in [
+            (&[boots, ("b", NodeUp)][..], Finding::Nothing),
+            (&[("b", NodeFenced), boots], Finding::Nothing),
+            (&[("b", NodeUp), ("b", NodeLeft), boots], Finding::Settled),
+            (&[("b", NodeUp), boots, ("b", NodeLeft)], Finding::Settled),
+            (&[("a1", Other), boots, ("a2", CleanShutdown)], Finding::Settled),
+            (
+                &[("a1", Other), ("a1", CleanShutdown), ("a1", KernelPanic), boots],
+                Finding::Unplanned(None),
+            ),
+            (&[("b", NodeLeft), ("b", NodeUp), ("b", NodeDead), boots], Finding::Unplanned(None)),
+            (&[("b", ResetAnnounced), ("a1", Other), boots], Finding::Unplanned(None)),
+            (&[("b", NodeLeft), boots, ("a2", KernelPanic)], known("KernelPanic")),
+            (
+                &[("b", NodeUp), ("b", ResetAnnounced), ("b", NodeFenced), boots],
+                known("ResetAnnounced; b fenced it"),
+            ),
+        ] {
+            assert_eq!(
+                find(&Vec::from_iter(events.iter().map(event)), "a", "a2"),
+                expected,
+                "{events:?}"
+            );
+        }
+    }
+}

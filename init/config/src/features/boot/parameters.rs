@@ -1,0 +1,102 @@
+//! `kernel_parameters`: further words of the kernel's command line. A node passes those of the form
+//! `MODULE.NAME=VALUE` to that module.
+
+use crate::diagnostic::Sink;
+use crate::shared::check::{plain, take_all};
+use crate::shared::value::{Parse, ParseError, Text};
+
+/// Bytes of all parameters: half of the kernel's command line.
+const LENGTH: usize = 1024;
+/// What a parameter may contain besides letters and digits. GRUB and iPXE pass these on unchanged.
+const PUNCTUATION: &str = "_-.,:=/+@!";
+
+/// The names that are refused, and why. A name that ends with a dot stands for all that begin so.
+const REFUSED: [(&str, &str); 9] = [
+    (
+        "__ init rdinit root rootfstype initrd noinitrd retain_initrd nomodule kodo.",
+        "it decides how the node boots",
+    ),
+    (
+        "panic oops softlockup_panic nmi_watchdog nowatchdog nosoftlockup watchdog_thresh watchdog. softdog. \
+         rcupdate.rcu_cpu_stall_suppress sp5100_tco.action ipmi_watchdog.action ipmi_watchdog.preaction ipmi_watchdog.preop",
+        "the other nodes rely on the reset of a node that crashes or hangs",
+    ),
+    ("preempt isolcpus nohz_full", "heartbeats could be late"),
+    ("lsm security cgroup_disable", "services would not be confined"),
+    ("drbd. ip_vs. bonding. ipv6.", "the node configures this module from the cluster file"),
+    ("ip", "`[[node.nic]]` sets the addresses"),
+    ("console", "`console` in `[cluster]` sets it"),
+    ("sysctl.", "`[sysctl]` sets those that are safe"),
+    ("modprobe.", "a node has no modprobe; `module_blacklist=NAME` keeps a module from loading"),
+];
+
+/// One word of the command line.
+#[derive(Debug)]
+pub(crate) struct Parameter(String);
+
+impl Parse for Parameter {
+    const WHAT: &'static str = "a kernel parameter in quotes";
+
+    fn parse(text: &str) -> Result<Self, ParseError> {
+        let error = |message, help| Err(ParseError { message, help: Some(help), fix: None });
+        // The kernel does not tell a hyphen from an underscore.
+        let name = text.split('=').next().unwrap_or_default().replace('-', "_");
+        if name.is_empty()
+            || !text.chars().all(|c| c.is_ascii_alphanumeric() || PUNCTUATION.contains(c))
+        {
+            return error(
+                format!("{text:?} is not one kernel parameter"),
+                format!(
+                    "write a string for each, such as \"intel_iommu=off\", with only letters, digits and {PUNCTUATION}"
+                ),
+            );
+        }
+        let is_named = |refused: &str| {
+            name == refused || (refused.ends_with('.') && name.starts_with(refused))
+        };
+        match REFUSED.iter().find(|(names, _)| names.split(' ').any(is_named)) {
+            Some((_, why)) => error(
+                format!("the kernel parameter {text:?} cannot be set: {why}"),
+                "remove it".into(),
+            ),
+            None => Ok(Self(text.to_owned())),
+        }
+    }
+}
+
+pub(crate) fn read(sink: &mut Sink<'_>, list: Option<Vec<Text<Parameter>>>) -> Vec<String> {
+    let all = take_all(sink, list);
+    let length: usize = all.iter().map(|word| word.get_ref().0.len() + 1).sum();
+    if let Some(last) = all.last().filter(|_| length > LENGTH) {
+        sink.error(
+            last,
+            format!("the kernel parameters have {length} bytes, and the limit is {LENGTH}"),
+        )
+        .help("remove some");
+    }
+    plain(all).into_iter().map(|word| word.0).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn workarounds_pass_and_what_breaks_a_promise_does_not() {
+        for good in ["ixgbe.allow_unsupported_sfp=1", "pci=noaer,nomsi", "panic_print=1", "nosmt"] {
+            assert!(Parameter::parse(good).is_ok(), "{good}");
+        }
+        for bad in [
+            "",
+            "--",
+            "panic=0",
+            "nmi-watchdog=0",
+            "drbd.usermode_helper=/x",
+            "quiet panic=0",
+            "a=$b",
+            "a;reboot",
+        ] {
+            assert!(Parameter::parse(bad).is_err(), "{bad}");
+        }
+    }
+}

@@ -1,0 +1,46 @@
+//! The frame in which a node that resets itself gives the cause. It is only logged: no decision depends on it.
+//!
+//! ```text
+//! 0x80 | cluster id, sender, its boot, cause (postcard) | MAC 16
+//! ```
+//!
+//! Releases before 0.5.0 count it as a malformed heartbeat.
+
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::Engine;
+use crate::codec::{MAC, append};
+use crate::types::{BootId, NodeId};
+
+/// In the place of a heartbeat's version.
+const MARK: u8 = 0x80;
+/// Bytes before the MAC. What the content leaves is zero.
+const SIGNED: usize = 32;
+
+impl Engine {
+    /// Encodes the notice that this node resets.
+    pub fn seal_notice(&self, cause: &impl Serialize) -> [u8; SIGNED + MAC] {
+        let mut frame = [0; SIGNED + MAC];
+        let (signed, mac) = frame.split_at_mut(SIGNED);
+        let fits = append(
+            signed,
+            &mut 0,
+            &(MARK, self.codec.cluster_id(), self.config.me, self.boot.0, cause),
+        );
+        debug_assert!(fits, "a cause takes a few bytes");
+        mac.copy_from_slice(&self.codec.sign(signed));
+        frame
+    }
+
+    /// Decodes an authentic notice of the present boot of another node.
+    pub fn open_notice<T: DeserializeOwned>(&self, frame: &[u8]) -> Option<(NodeId, BootId, T)> {
+        let (signed, mac) = frame.split_last_chunk::<MAC>()?;
+        let body = signed.strip_prefix(&[MARK]).filter(|_| self.codec.is_authentic(signed, mac))?;
+        let (cluster, sender, boot, cause): (u32, NodeId, u64, T) =
+            postcard::from_bytes(body).ok()?;
+        let known = self.incarnation(self.others().find(|node| *node == sender)?)?.boot;
+        (cluster == self.codec.cluster_id() && known == BootId(boot))
+            .then_some((sender, known, cause))
+    }
+}

@@ -1,0 +1,74 @@
+//! The cause of a reset, which the other nodes log: this node has no time to store it.
+
+use core::fmt;
+
+use kodo_engine::surface::{Fatal, Level};
+use kodo_engine::{BootId, NodeId};
+use kodo_netstack::Transmit;
+use serde::{Deserialize, Serialize};
+
+use crate::config::Wire;
+use crate::fact::{Class, EventKind};
+use crate::io::{Drill, Port};
+use crate::node::Node;
+
+/// Why a node is about to reset.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ResetCause {
+    /// It resets itself.
+    Fatal(Fatal),
+    /// An operator has ordered this fault.
+    Drill(Drill),
+}
+
+impl Node {
+    /// The frames that give the other nodes the cause. A serial line would be too slow for them.
+    pub fn reset_notices(
+        &mut self,
+        cause: ResetCause,
+    ) -> impl Iterator<Item = (Port, impl core::ops::Deref<Target = [u8]>)> {
+        let notice = self.engine.seal_notice(&cause);
+        for wire in self.config.paths.iter().flatten().filter(|wire| matches!(wire, Wire::Port(_)))
+        {
+            self.netstack.send(self.now, *wire, &notice);
+        }
+        core::iter::from_fn(|| self.netstack.poll_transmit()).filter_map(
+            |transmit| match transmit {
+                Transmit::Port(port, frame) => Some((port, frame)),
+                Transmit::Line(..) => None,
+            },
+        )
+    }
+
+    /// Logs the notice of another node, once.
+    pub(crate) fn log_reset_notice(&mut self, (node, boot, cause): (NodeId, BootId, ResetCause)) {
+        if self.announced_resets[node.index()].replace(boot) != Some(boot) {
+            let name = &self.config.engine.nodes[node.index()];
+            let class = Class::new(Level::Warn, EventKind::ResetAnnounced, "").at(name);
+            self.log.write(self.now, class, format_args!("{name} announced its reset: {cause}"));
+        }
+    }
+}
+
+impl fmt::Display for ResetCause {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            ResetCause::Fatal(fatal) => f.write_str(meaning(*fatal)),
+            ResetCause::Drill(drill) => write!(f, "an operator's drill {drill}"),
+        }
+    }
+}
+
+/// The text of a fatal reason.
+fn meaning(fatal: Fatal) -> &'static str {
+    match fatal {
+        Fatal::StopFailed => "a VIP, service or volume could not be stopped in time",
+        Fatal::ReleaseOverdue => "the lease ended and the release was not confirmed in time",
+        Fatal::HelperLost => "a privileged helper died",
+        Fatal::DiskLost => "the disk of a volume in use failed, or was taken away",
+        Fatal::VolumeFrozen => {
+            "a volume with paused writes had to be given up, and could not be unmounted"
+        }
+        Fatal::Drill => "an operator's drill",
+    }
+}
