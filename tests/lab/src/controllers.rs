@@ -13,13 +13,15 @@ use kodo_tests_mock::{Request, Response};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::json;
 
+use crate::hosts::Daemon;
+
 /// Runs `scenario` while the controllers work, at 192.168.0.8 and 192.168.0.9.
 pub fn with_controllers(lab: &Lab, scenario: impl FnOnce()) {
     let home = tempfile::tempdir().expect("a directory");
     let listeners = [(); 2].map(|()| TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).expect("a port"));
     let [power, https] =
         listeners.each_ref().map(|listener| listener.local_addr().expect("an address"));
-    let (process, udp) = ipmi_sim(home.path(), power.port()).expect("ipmi_sim, of openipmi");
+    let (process, udp) = ipmi_sim(home.path(), power.port(), "").expect("ipmi_sim, of openipmi");
     let tls = &tls();
     thread::scope(|scope| {
         let _running = Running(process, &listeners);
@@ -32,6 +34,13 @@ pub fn with_controllers(lab: &Lab, scenario: impl FnOnce()) {
         scope.spawn(|| https.for_each(|stream| drop(redfish(lab, "node2", stream, tls))));
         scenario();
     });
+}
+
+/// The BMC inside a machine. QEMU's `ipmi-bmc-extern` connects to it at this port.
+pub fn external_bmc(home: &Path, port: u16) -> Daemon {
+    let (process, _) = ipmi_sim(home, 0, &format!("serial 15 127.0.0.1 {port} codec VM\n"))
+        .expect("ipmi_sim, of openipmi");
+    Daemon(process)
 }
 
 /// Ends the controllers, also after a panic.
@@ -57,14 +66,14 @@ fn power(lab: &Lab, node: &str, order: Option<bool>) -> bool {
 }
 
 /// Starts the simulator. It passes what concerns the power on to this port.
-fn ipmi_sim(home: &Path, power: u16) -> Result<(Child, SocketAddr)> {
+fn ipmi_sim(home: &Path, power: u16, more: &str) -> Result<(Child, SocketAddr)> {
     let address = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
     let switch = format!("exec 3<>/dev/tcp/127.0.0.1/{power}\necho \"$@\" >&3\ncat <&3\n");
     fs::write(home.join("switch"), switch)?;
     let settings = format!(
         "name \"node\"\nset_working_mc 0x20\nstartlan 1\naddr 127.0.0.1 {}\npriv_limit admin\n\
          guid 0123456789abcdef0123456789abcdef\nendlan\nchassis_control \"bash switch\"\n\
-         user 2 true \"kodo\" \"lab-password\" operator 10\n",
+         user 2 true \"kodo\" \"lab-password\" operator 10\n{more}",
         address.port()
     );
     fs::write(home.join("settings"), settings)?;

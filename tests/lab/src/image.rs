@@ -177,6 +177,22 @@ pub(crate) fn programs() -> Programs {
     Programs::checkout(workspace().to_owned())
 }
 
+/// The first node of the pair as a cluster of its own, which waits for no other node.
+pub fn alone() -> Cluster {
+    let text = text(PAIR);
+    let tables = text.split_inclusive("\n\n");
+    let is_of_pair = |table: &&str| {
+        ["name = \"node2\"", "52:54:00:00:02:", "\"crossover\"", "[[node.serial]]"]
+            .iter()
+            .any(|word| table.contains(word))
+    };
+    let text = String::from_iter(tables.filter(|table| !is_of_pair(table)));
+    Cluster::from_text(
+        text.replace(", \"node2\"", "")
+            .replace("split_brain = \"ping\"", "split_brain = \"accept\""),
+    )
+}
+
 /// The text of the cluster file. An example has the profile `lab`, as in `kodo lab`.
 pub(crate) fn text(cluster: Cluster) -> String {
     let mut text = if let Some(text) = cluster.written {

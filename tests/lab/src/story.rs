@@ -38,7 +38,7 @@ const PRIORITY: i32 = -15;
 const SMALL_MB: u32 = 112;
 
 /// More memory for a quick build of the node's program, which is larger.
-const QUICK_MB: u32 = 80;
+const QUICK_MB: u32 = 144;
 
 /// More memory for nftables.
 const FILTER_MB: u32 = 32;

@@ -35,9 +35,11 @@ fn a_dead_node_is_fenced_and_powered_on_again() {
         story.settled();
         for _ in 0..2 {
             let (active, standby) = story.roles(SOON);
+            let before = story.now();
             story.power_loss(&active, &standby, SOON);
             // Only its BMC can have powered it on.
             story.settled();
+            crate::reboots::has_cause(&story, &active, before, &format!("{standby} fenced it"));
         }
     });
     story.end();

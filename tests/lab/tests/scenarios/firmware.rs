@@ -5,11 +5,17 @@ use std::process::Command;
 
 /// The directory of Debian's UEFI firmware.
 const OVMF: &str = "/usr/share/OVMF";
+/// The owner of the variables that UEFI defines.
+const GLOBAL: u128 = 0x8c2b_0398_e000_0daa_11d2_93ca_8be4_df61;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Firmware {
     Bios,
     Uefi,
+    /// UEFI with iPXE in the ROM of the NIC.
+    UefiWithIpxe,
+    /// UEFI whose boot entry passes options to the disk's loader.
+    UefiWithOptions,
     /// UEFI with the variables that an earlier machine left in this directory.
     UefiAgain,
     /// UEFI that starts only programs signed with the image's own key.
@@ -23,7 +29,8 @@ impl Firmware {
         let file = directory.join("variables");
         let variables = match self {
             Firmware::Bios => return,
-            Firmware::Uefi => std::fs::read(format!("{OVMF}/OVMF_VARS_4M.fd")).expect("OVMF"),
+            Firmware::Uefi | Firmware::UefiWithIpxe => store(&[]),
+            Firmware::UefiWithOptions => boot_entry(),
             Firmware::UefiAgain => std::fs::read(&file).expect("variables"),
             Firmware::SecureBoot => enrolled(&kodo_tests_lab::certificate()),
         };
@@ -39,12 +46,9 @@ impl Firmware {
 /// Firmware variables that trust only this certificate, as the firmware's setup menu would write
 /// them.
 fn enrolled(certificate: &[u8]) -> Vec<u8> {
-    const GLOBAL: u128 = 0x8c2b_0398_e000_0daa_11d2_93ca_8be4_df61;
     const SECURITY: u128 = 0x6f65_670e_d0da_bca3_4596_3d3a_d719_b2cb;
     const SWITCH: u128 = 0x443a_c909_1000_c499_4556_af08_f0a3_0bc7;
     const X509: u128 = 0x72f0_2b5c_15ab_b587_4aa7_94e4_a5c0_59a1;
-    /// Offset of the first variable, after the headers of the flash and of its variable store.
-    const FIRST: usize = 0x64;
     let mut list = X509.to_le_bytes().to_vec();
     let owned = u32::try_from(16 + certificate.len()).expect("a small certificate");
     for number in [28 + owned, 0, owned] {
@@ -52,15 +56,37 @@ fn enrolled(certificate: &[u8]) -> Vec<u8> {
     }
     list.extend([1; 16]);
     list.extend(certificate);
-    let mut flash = std::fs::read(format!("{OVMF}/OVMF_VARS_4M.fd")).expect("OVMF");
-    let mut at = FIRST;
-    for (name, owner, attributes, data) in [
-        ("PK", GLOBAL, 0x27_u32, &list[..]),
+    store(&[
+        ("PK", GLOBAL, 0x27, &list),
         ("KEK", GLOBAL, 0x27, &list),
         ("db", SECURITY, 0x27, &list),
         ("SecureBootEnable", SWITCH, 3, &[1]),
-    ] {
-        let name: Vec<u8> = name.encode_utf16().chain([0]).flat_map(u16::to_le_bytes).collect();
+    ])
+}
+
+/// Firmware variables with a boot entry as from `efibootmgr --unicode` (UEFI 2.10, section 3.1.3).
+fn boot_entry() -> Vec<u8> {
+    let file = utf16("\\EFI\\BOOT\\BOOTX64.EFI");
+    let length = u8::try_from(4 + file.len()).expect("short");
+    let path = [&[4, 4, length, 0][..], &file, &[0x7f, 0xff, 4, 0]].concat();
+    let entry =
+        [&[1, 0, 0, 0, length + 4, 0][..], &utf16("with options"), &path, &utf16("quiet splash")]
+            .concat();
+    store(&[("Boot0009", GLOBAL, 7, &entry), ("BootNext", GLOBAL, 7, &[9, 0])])
+}
+
+fn utf16(text: &str) -> Vec<u8> {
+    text.encode_utf16().chain([0]).flat_map(u16::to_le_bytes).collect()
+}
+
+/// The flash memory with these variables: name, owner, attributes and value.
+fn store(variables: &[(&str, u128, u32, &[u8])]) -> Vec<u8> {
+    /// Offset of the first variable, after the headers of the flash and of its variable store.
+    const FIRST: usize = 0x64;
+    let mut flash = std::fs::read(format!("{OVMF}/OVMF_VARS_4M.fd")).expect("OVMF");
+    let mut at = FIRST;
+    for (name, owner, attributes, data) in variables {
+        let name = utf16(name);
         let length = |part: &[u8]| u32::try_from(part.len()).expect("short").to_le_bytes();
         let variable = [
             &[0xaa, 0x55, 0x3f, 0][..],

@@ -5,9 +5,10 @@ use std::time::Duration;
 
 use kodo_image::modules::MANIFEST;
 use kodo_tests_lab::scripted::Scripted;
-use kodo_tests_lab::{PAIR, Story, boot_json, command};
+use kodo_tests_lab::{PAIR, Story, Variant, alone, boot_json, command, disk};
+use serde_json::{Value, json};
 
-use crate::bare::Machine;
+use crate::bare::{Machine, until};
 use crate::firmware::Firmware;
 use crate::media::{DISK, Place};
 
@@ -72,4 +73,62 @@ fn disk_image_serves_with_the_printed_minimum_memory() {
         let place = Place::new(&format!("memory-{mebibytes}"));
         place.answers(Machine::start(place.machine(firmware, DISK).args(["-m", &mebibytes])));
     }
+}
+
+/// One machine with all of these devices. Its state partition and its slots are on the SD card.
+#[test]
+#[ignore = "long"]
+fn server_with_many_devices_and_quirks() {
+    const QUIRKS: Variant = &[
+        (
+            "[cluster]\n",
+            "[cluster]\nkernel_parameters = [\"intel_iommu=on\", \"e1000e.InterruptThrottleRate=3000\"]\n",
+        ),
+        (
+            "mac = \"52:54:00:00:01:01\"",
+            "mac = \"52:54:00:00:01:01\"\nspeed = 100\ndisable_offloads = [\"tso\", \"gro\", \"rxvlan\"]",
+        ),
+        (
+            "[[vip]]",
+            "[[node.nic]]\nrole = \"management\"\nmac = \"52:54:00:00:01:02\"\naddress = [\"10.0.2.15/24\"]\nfec = \"rs\"\n\n[[vip]]",
+        ),
+    ];
+    // The BIOS does not try to boot from disks with these blocks.
+    const DEVICES: &str = "-smp 16 -m 768 -device intel-iommu -device sdhci-pci -device sd-card,drive=medium \
+-device megasas,id=raid -blockdev null-co,node-name=one,read-zeroes=on -device scsi-hd,bus=raid.0,drive=one \
+-device pvscsi,id=paravirtual -blockdev null-co,node-name=two,read-zeroes=on -device scsi-hd,bus=paravirtual.0,drive=two \
+-global scsi-hd.logical_block_size=4096 -global scsi-hd.physical_block_size=4096";
+    let cluster = alone().with(QUIRKS).changed();
+    // The kernel refuses to load the driver with this value.
+    let bad = disk(cluster.with(&[("Rate=3000", "Rate=fast")]), "bad-quirk");
+    let mut place = Place::of(&disk(cluster, "quirks"), "server");
+    place.nics = ["e1000e", "vmxnet3"];
+    // The size of an SD card is a power of two.
+    std::fs::File::options()
+        .write(true)
+        .open(place.file("medium"))
+        .and_then(|card| card.set_len(256 << 20))
+        .expect("a card");
+    let machine = place.answers(Machine::start(&mut place.machine(Firmware::Bios, DEVICES)));
+    let shows = |command: &str, texts: &[&str]| {
+        for text in texts {
+            until(text, || place.kodo(&Vec::from_iter(command.split(' '))).0.contains(text));
+        }
+    };
+    shows("log", &["it is mmcblk0p6", "its driver refuses `fec`"]);
+    shows("hw", &["e1000e", "vmxnet3", "sdhci-pci", "megaraid_sas", "vmw_pvscsi"]);
+    shows("log --kernel", &["16 CPUs", "Adding to iommu group", "[sdb] Attached", "set to 3000"]);
+    let net: Value = serde_json::from_str(&place.kodo(&["net", "--json"]).0).expect("JSON");
+    let lan = net["links"].as_array().expect("links").iter().find(|link| link["port"] == "lan");
+    let settings = &lan.expect("the LAN")["settings"];
+    assert_eq!(
+        json!([settings["pause"], settings["offloads"]]),
+        json!([false, ["rx", "tx", "sg", "gso"]])
+    );
+    assert!(!place.says("refuses `speed`"));
+    println!("{}", place.kodo(&["net"]).0);
+
+    let (output, is_done) = place.update(&bad);
+    assert!(!is_done && output.contains("rolled back to its old image"), "{output}");
+    place.answers(machine);
 }

@@ -1,21 +1,11 @@
-//! Every boot medium with every firmware, with one line of output and a time for each. Some
-//! combinations do not exist: QEMU's BIOS cannot read disks with 4096-byte sectors, and BIOS does
-//! not support HTTP.
+//! Every boot medium with every firmware, with one line of output and a time for each. QEMU's BIOS
+//! cannot read disks with 4096-byte sectors.
 
 use std::time::Instant;
 
 use crate::bare::Machine;
 use crate::firmware::Firmware::{self, Bios, SecureBoot, Uefi};
 use crate::media::{CD, DISK, NVME_4K, Place, USB};
-use crate::network::{Site, build};
-
-/// Disables network boot other than by HTTP.
-const NO_TFTP: &[&str] = &[
-    "-fw_cfg",
-    "name=opt/org.tianocore/IPv4PXESupport,string=no",
-    "-fw_cfg",
-    "name=opt/org.tianocore/IPv6PXESupport,string=no",
-];
 
 /// Runs one boot and prints the time from power-on to the first page.
 fn timed(firmware: Firmware, from: &str, start: impl FnOnce()) {
@@ -42,27 +32,6 @@ fn every_medium_serves() {
     ] {
         let place = Place::new("media");
         timed(firmware, name, || place.serves(firmware, medium));
-    }
-}
-
-#[test]
-#[ignore = "long"]
-fn every_way_over_the_network_serves() {
-    let (files, machines) = build("network-starts");
-    let site = Site::new("starts");
-    let _server = site.serve(&files);
-    for (firmware, name, more) in [
-        (Bios, "network, TFTP", &[][..]),
-        (Uefi, "network, TFTP", &[][..]),
-        (Uefi, "network, HTTP", NO_TFTP),
-        (SecureBoot, "network, TFTP", &[][..]),
-        (SecureBoot, "network, HTTP", NO_TFTP),
-    ] {
-        timed(firmware, name, || {
-            let mut qemu = site.machine(&machines, 1, firmware, None);
-            let _machine = Machine::start(qemu.args(more));
-            site.serves("node1");
-        });
     }
 }
 

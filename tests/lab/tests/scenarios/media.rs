@@ -32,6 +32,8 @@ pub(crate) struct Place {
     directory: PathBuf,
     page: u16,
     admin: u16,
+    /// QEMU's models for the LAN and the crossover.
+    pub(crate) nics: [&'static str; 2],
 }
 
 impl Place {
@@ -43,10 +45,10 @@ impl Place {
         let directory = image.with_file_name(name);
         std::fs::create_dir_all(&directory).expect("a directory");
         std::fs::copy(image, directory.join("medium")).expect("a copy");
-        Self { directory, page: free_port(), admin: free_port() }
+        Self { directory, page: free_port(), admin: free_port(), nics: ["e1000"; 2] }
     }
 
-    fn file(&self, name: &str) -> PathBuf {
+    pub(crate) fn file(&self, name: &str) -> PathBuf {
         self.directory.join(name)
     }
 
@@ -84,8 +86,14 @@ impl Place {
             .args(["-serial", &format!("file:{}", file("node1"))])
             .args(["-device", "i6300esb", "-action", "watchdog=reset"])
             .args(["-netdev", &gateway, "-netdev", "user,id=crossover,restrict=on"])
-            .args(["-device", "e1000,netdev=lan,mac=52:54:00:00:01:01,romfile="])
-            .args(["-device", "e1000,netdev=crossover,mac=52:54:00:00:01:02,romfile="]);
+            .args([
+                "-device",
+                &format!("{},netdev=lan,mac=52:54:00:00:01:01,romfile=", self.nics[0]),
+            ])
+            .args([
+                "-device",
+                &format!("{},netdev=crossover,mac=52:54:00:00:01:02,romfile=", self.nics[1]),
+            ]);
         qemu
     }
 
@@ -107,17 +115,17 @@ impl Place {
     }
 
     /// Runs `kodo update` with this image. Returns the output, and whether it succeeded.
-    fn update(&self, image: &Path) -> (String, bool) {
+    pub(crate) fn update(&self, image: &Path) -> (String, bool) {
         self.kodo(&["update", "--accept-outage", &image.display().to_string()])
     }
 
     /// Runs any `kodo` command.
-    fn kodo(&self, words: &[&str]) -> (String, bool) {
+    pub(crate) fn kodo(&self, words: &[&str]) -> (String, bool) {
         let node = format!("127.0.0.1:{}", self.admin);
         kodo(Command::new("env"), &node, words)
     }
 
-    fn says(&self, words: &str) -> bool {
+    pub(crate) fn says(&self, words: &str) -> bool {
         self.count(words) > 0
     }
 

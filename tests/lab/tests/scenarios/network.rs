@@ -49,6 +49,23 @@ impl Site {
         command
     }
 
+    /// Starts dnsmasq as the LAN's DHCP server, on a host of its own.
+    pub(crate) fn dnsmasq(&self, options: &str) -> (Machine, Site) {
+        let host = Site(format!("{}-dhcp", self.0));
+        host.ip("netns add NS");
+        self.inside(&format!(
+            "ip link add dhcp master lan up type veth peer name lan netns {}",
+            host.0
+        ));
+        host.inside("ip address add 192.168.0.6/24 dev lan");
+        host.inside("ip link set lan up");
+        let words = "/usr/sbin/dnsmasq -k -C /dev/null --pid-file= --leasefile-ro --port=0 --no-ping --dhcp-range=192.168.0.100,192.168.0.110";
+        (
+            Machine::start(host.command().args(words.split(' ')).args(options.split_whitespace())),
+            host,
+        )
+    }
+
     /// Starts node `n` with only its network cards. With a `stranger`, the crossover card is
     /// connected to that network instead, and is the first boot device.
     fn start(
@@ -73,7 +90,7 @@ impl Site {
         let mut qemu = Machine::qemu_of(self.command());
         firmware.put(&mut qemu, &directory);
         let console = format!("file:{}", console(&directory).display());
-        qemu.args(["-m", "384", "-serial", &console]);
+        qemu.args(["-m", "512", "-serial", &console]);
         for (card, name) in [(1, "lan"), (2, "crossover")] {
             let cable = match stranger {
                 Some(stranger) if card == 2 => format!("{stranger},id={name}"),
@@ -82,8 +99,8 @@ impl Site {
             let first = match (card, stranger) {
                 (2, None) => ",romfile=",
                 (2, Some(_)) => ",bootindex=1",
-                // UEFI has its own network boot; BIOS needs the program in the card's ROM.
-                _ if firmware == Firmware::Bios => ",bootindex=2",
+                // The card's ROM has iPXE. UEFI can do without it.
+                _ if matches!(firmware, Firmware::Bios | Firmware::UefiWithIpxe) => ",bootindex=2",
                 _ => ",bootindex=2,romfile=",
             };
             let device =
@@ -107,7 +124,7 @@ impl Site {
     }
 
     /// Runs `kodo` as an operator of these nodes. Returns the output, and whether it succeeded.
-    fn kodo(&self, nodes: &str, words: &[&str]) -> (String, bool) {
+    pub(crate) fn kodo(&self, nodes: &str, words: &[&str]) -> (String, bool) {
         kodo(self.command(), nodes, words)
     }
 
@@ -126,7 +143,7 @@ impl Site {
         self.serve_with(build, &["--range", "192.168.0.200-192.168.0.210"])
     }
 
-    fn serve_with(&self, build: &Path, options: &[&str]) -> Machine {
+    pub(crate) fn serve_with(&self, build: &Path, options: &[&str]) -> Machine {
         let mut server = self.command();
         server
             .arg(kodo_tests_lab::command())
@@ -149,53 +166,22 @@ fn console(machine: &Path) -> PathBuf {
 }
 
 /// The console output of a machine since it was started.
-fn said(machine: &Path) -> String {
+pub(crate) fn said(machine: &Path) -> String {
     let bytes = std::fs::read(console(machine)).unwrap_or_default();
     String::from_utf8_lossy(&bytes).into_owned()
 }
 
 /// An image build, and a directory for machines that boot from it.
-pub(crate) fn build(name: &str) -> (PathBuf, PathBuf) {
+fn build(name: &str) -> (PathBuf, PathBuf) {
     of(&kodo_tests_lab::disk(PAIR, "disk"), name)
 }
 
-fn of(image: &Path, name: &str) -> (PathBuf, PathBuf) {
+pub(crate) fn of(image: &Path, name: &str) -> (PathBuf, PathBuf) {
     let machines = image.with_file_name(name);
     // Removes the console output of an earlier run.
     let _ = std::fs::remove_dir_all(&machines);
     std::fs::create_dir_all(&machines).expect("a directory");
     (image.parent().expect("a directory").to_owned(), machines)
-}
-
-/// Both nodes boot from a server on this host, and later each from the other node.
-#[test]
-#[ignore = "long"]
-fn a_pair_without_disks() {
-    const STARTS_OTHERS: Variant =
-        &[("[cluster]\n", "[cluster]\nboot_range = \"192.168.0.211-192.168.0.220\"\n")];
-    let image = kodo_tests_lab::disk(PAIR.with(STARTS_OTHERS), "starts-others");
-    let (build, machines) = of(&image, "diskless");
-    let site = Site::new("diskless");
-    let server = site.serve(&build);
-    let start = |n, firmware| site.start(&machines, n, firmware, None);
-    let (first, second) = (start(1, Firmware::Uefi), start(2, Firmware::Bios));
-    let healthy = || site.is_whole();
-    until("both nodes to be members", healthy);
-
-    drop(server);
-    let again = |old: Machine, n, firmware| {
-        drop(old);
-        // Until QEMU has opened it, the console's file shows the earlier boot.
-        std::fs::write(machines.join(format!("node{n}/console")), "").expect("an empty console");
-        let new = start(n, firmware);
-        until("the other node to start it", || {
-            said(&machines.join(format!("node{n}"))).contains("of cluster web")
-        });
-        until("both nodes to be members again", healthy);
-        new
-    };
-    let _second = again(second, 2, Firmware::Bios);
-    let _first = again(first, 1, Firmware::Uefi);
 }
 
 /// The server has two slots, as a disk has.
@@ -274,29 +260,6 @@ fn a_dhcp_server_on_each_network() {
     let _server = site.serve(&build);
     // UEFI does the same, but takes minutes.
     let _node = site.start(&machines, 1, Firmware::Bios, Some("user,net=10.9.0.0/24"));
-    until("the node to know itself", || {
-        said(&machines.join("node1")).contains("node1 of cluster web")
-    });
-}
-
-/// QEMU's own DHCP server assigns the address, and `kodo boot-server` is a proxy.
-#[test]
-#[ignore = "long"]
-fn uefi_boots_beside_another_dhcp_server() {
-    let (build, machines) = build("proxy");
-    let site = Site::new("proxy");
-    let _server = site.serve_with(&build, &[]);
-    let mut qemu = site.machine(&machines, 1, Firmware::Uefi, None);
-    // The other server is connected to the LAN by the cable of node2.
-    for netdev in [
-        "user,id=dhcp,restrict=on,ipv6=off,net=192.168.0.0/24,dhcpstart=192.168.0.100",
-        "tap,id=cable,ifname=lan2,script=no,downscript=no",
-        "hubport,id=to-dhcp,hubid=0,netdev=dhcp",
-        "hubport,id=to-cable,hubid=0,netdev=cable",
-    ] {
-        qemu.args(["-netdev", netdev]);
-    }
-    let _node = Machine::start(&mut qemu);
     until("the node to know itself", || {
         said(&machines.join("node1")).contains("node1 of cluster web")
     });
