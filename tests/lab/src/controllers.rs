@@ -77,7 +77,8 @@ fn ipmi_sim(home: &Path, power: u16, more: &str) -> Result<(Child, SocketAddr)> 
         address.port()
     );
     fs::write(home.join("settings"), settings)?;
-    let setup = "mc_setbmc 0x20\nmc_add 0x20 0 no-device-sdrs 1 1 1 0x9f 1 1\nmc_enable 0x20\n";
+    // Its watchdog fires only if it has this sensor.
+    let setup = "mc_setbmc 0x20\nmc_add 0x20 0 no-device-sdrs 1 1 1 0x9f 1 1\nsensor_add 0x20 0 0 35 0x6f event-only\nmc_enable 0x20\n";
     fs::write(home.join("setup"), setup)?;
     let mut command = Command::new("ipmi_sim");
     command.args("-n -c settings -f setup -s .".split(' ')).current_dir(home);

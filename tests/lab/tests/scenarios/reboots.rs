@@ -7,6 +7,7 @@ use kodo_tests_lab::controllers::external_bmc;
 use kodo_tests_lab::{GROUP, PAIR, Story, alone, sabotage};
 
 use crate::bare::free_port;
+use crate::services::MEMORY_MB;
 
 const SOON: Duration = Duration::from_secs(120);
 
@@ -24,6 +25,7 @@ pub(crate) fn has_cause(story: &Story, node: &str, since: Mark, cause: &str) {
 #[ignore = "long"]
 fn timeline_names_each_cause_or_calls_it_unknown() {
     let story = Story::dark_from(PAIR, sabotage::with_signaller(PAIR), |options| {
+        options.memory_mb = MEMORY_MB;
         options.watchdogs = ["node1", "node2"].map(|node| (node.to_owned(), Watchdog::Tco)).into();
     })
     .up();
@@ -61,6 +63,7 @@ fn restart_of_the_bmc_and_an_nmi_reset_nothing_but_a_hang_does() {
         ("name = \"node1\"\n", "name = \"node1\"\nstate_partition = \"kodo-state\"\n"),
     ]);
     let story = Story::dark_from(cluster, sabotage::with_signaller(cluster), |options| {
+        options.memory_mb = MEMORY_MB;
         options.watchdogs = [(NODE.to_owned(), Watchdog::Disabled)].into();
         let devices = format!(
             "-chardev socket,id=bmc-line,host=127.0.0.1,port={port},reconnect=1 \
@@ -102,7 +105,10 @@ fn restart_of_the_bmc_and_an_nmi_reset_nothing_but_a_hang_does() {
 #[ignore = "long"]
 fn held_network_lock_and_late_carrier_only_delay_a_vip() {
     const HELD: Duration = Duration::from_secs(10);
-    let story = Story::dark_from(PAIR, sabotage::with_signaller(PAIR), |_| {}).up();
+    let story = Story::dark_from(PAIR, sabotage::with_signaller(PAIR), |options| {
+        options.memory_mb = MEMORY_MB
+    })
+    .up();
     let ((first, second), began) = (story.roles(SOON), story.now());
     let hold = |node: &str| {
         let before = story.now();
