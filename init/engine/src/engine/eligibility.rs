@@ -58,10 +58,10 @@ impl Engine {
         self.grants.longest.max(foreign.unwrap_or(Now::ZERO))
     }
 
-    /// An operator declared all other nodes dead.
+    /// There are other nodes, and an operator declared them all dead.
     pub(super) fn others_declared_dead(&self) -> bool {
         let all = self.counted();
-        all.minus(self.views.declared_dead()) == NodeSet::only(self.config.me)
+        all.len() > 1 && all.minus(self.views.declared_dead()) == NodeSet::only(self.config.me)
     }
 
     /// Whether this node may coordinate.
