@@ -13,8 +13,6 @@ use kodo_tests_mock::{Request, Response};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::json;
 
-use crate::hosts::Daemon;
-
 /// Runs `scenario` while the controllers work, at 192.168.0.8 and 192.168.0.9.
 pub fn with_controllers(lab: &Lab, scenario: impl FnOnce()) {
     let home = tempfile::tempdir().expect("a directory");
@@ -34,13 +32,6 @@ pub fn with_controllers(lab: &Lab, scenario: impl FnOnce()) {
         scope.spawn(|| https.for_each(|stream| drop(redfish(lab, "node2", stream, tls))));
         scenario();
     });
-}
-
-/// The BMC inside a machine. QEMU's `ipmi-bmc-extern` connects to it at this port.
-pub fn external_bmc(home: &Path, port: u16) -> Daemon {
-    let (process, _) = ipmi_sim(home, 0, &format!("serial 15 127.0.0.1 {port} codec VM\n"))
-        .expect("ipmi_sim, of openipmi");
-    Daemon(process)
 }
 
 /// Ends the controllers, also after a panic.
@@ -66,7 +57,7 @@ fn power(lab: &Lab, node: &str, order: Option<bool>) -> bool {
 }
 
 /// Starts the simulator. It passes what concerns the power on to this port.
-fn ipmi_sim(home: &Path, power: u16, more: &str) -> Result<(Child, SocketAddr)> {
+pub(crate) fn ipmi_sim(home: &Path, power: u16, more: &str) -> Result<(Child, SocketAddr)> {
     let address = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
     let switch = format!("exec 3<>/dev/tcp/127.0.0.1/{power}\necho \"$@\" >&3\ncat <&3\n");
     fs::write(home.join("switch"), switch)?;
@@ -77,8 +68,7 @@ fn ipmi_sim(home: &Path, power: u16, more: &str) -> Result<(Child, SocketAddr)> 
         address.port()
     );
     fs::write(home.join("settings"), settings)?;
-    // Its watchdog fires only if it has this sensor.
-    let setup = "mc_setbmc 0x20\nmc_add 0x20 0 no-device-sdrs 1 1 1 0x9f 1 1\nsensor_add 0x20 0 0 35 0x6f event-only\nmc_enable 0x20\n";
+    let setup = "mc_setbmc 0x20\nmc_add 0x20 0 no-device-sdrs 1 1 1 0x9f 1 1\nmc_enable 0x20\n";
     fs::write(home.join("setup"), setup)?;
     let mut command = Command::new("ipmi_sim");
     command.args("-n -c settings -f setup -s .".split(' ')).current_dir(home);

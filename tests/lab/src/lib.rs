@@ -11,6 +11,7 @@
 
 pub mod brought;
 pub mod controllers;
+pub mod external_bmc;
 pub mod firewall;
 pub mod hosts;
 mod http;

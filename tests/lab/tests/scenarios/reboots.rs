@@ -3,8 +3,7 @@
 use std::time::Duration;
 
 use kodo_qemu::{Mark, Watchdog};
-use kodo_tests_lab::controllers::external_bmc;
-use kodo_tests_lab::{GROUP, PAIR, Story, alone, sabotage};
+use kodo_tests_lab::{GROUP, PAIR, Story, alone, external_bmc, sabotage};
 
 use crate::bare::free_port;
 use crate::services::MEMORY_MB;
@@ -57,7 +56,7 @@ fn timeline_names_each_cause_or_calls_it_unknown() {
 fn restart_of_the_bmc_and_an_nmi_reset_nothing_but_a_hang_does() {
     const NODE: &str = "node1";
     let (home, port) = (tempfile::tempdir().expect("a directory"), free_port());
-    let bmc = external_bmc(home.path(), port);
+    let bmc = external_bmc::start(home.path(), port);
     let cluster = alone().with(&[
         ("softdog = false", "driver = \"ipmi_watchdog\""),
         ("name = \"node1\"\n", "name = \"node1\"\nstate_partition = \"kodo-state\"\n"),
@@ -85,7 +84,7 @@ fn restart_of_the_bmc_and_an_nmi_reset_nothing_but_a_hang_does() {
     drop(bmc);
     story.says(NODE, "the watchdog IPMI cannot be fed", before, SOON);
     shows(None, "degraded");
-    let _bmc = external_bmc(home.path(), port);
+    let _bmc = external_bmc::start(home.path(), port);
     shows(Some("IPMI"), "healthy");
     // Longer than the watchdog's timeout.
     story.watch(Duration::from_secs(7));
@@ -106,7 +105,7 @@ fn restart_of_the_bmc_and_an_nmi_reset_nothing_but_a_hang_does() {
 fn held_network_lock_and_late_carrier_only_delay_a_vip() {
     const HELD: Duration = Duration::from_secs(10);
     let story = Story::dark_from(PAIR, sabotage::with_signaller(PAIR), |options| {
-        options.memory_mb = MEMORY_MB
+        options.memory_mb = MEMORY_MB;
     })
     .up();
     let ((first, second), began) = (story.roles(SOON), story.now());
@@ -126,7 +125,7 @@ fn held_network_lock_and_late_carrier_only_delay_a_vip() {
     assert!(story.now().at >= before.at + HELD, "the lock was not held");
     // The old node cannot remove it.
     let before = hold(&second);
-    story.isolate(&second);
+    story.cut(&[&format!("lan-{second}"), "crossover", "serial"]);
     story.served_by(&first, SOON);
     story.says(&second, "www: released", before, SOON);
     story.lab.heal_all();
