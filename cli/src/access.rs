@@ -1,11 +1,14 @@
 //! How to reach the nodes: their addresses, the token, and the authority of their certificates.
 
 use std::env;
+use std::net::ToSocketAddrs as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
 use clap::Args;
+use kodo_config::cluster::TlsMode;
 
+use crate::certificates::Certificates;
 use crate::client::{Authority, Client, Login};
 use crate::exit::Error;
 
@@ -13,7 +16,7 @@ use crate::exit::Error;
 const TOKEN: &str = "KODO_TOKEN";
 
 /// How to reach a node.
-#[derive(Debug, Args)]
+#[derive(Clone, Debug, Args)]
 pub(crate) struct Access {
     /// Address of a node, such as 192.168.0.18; with a port if it is not 5580. Several addresses,
     /// separated by commas, are tried in turn.
@@ -33,6 +36,9 @@ pub(crate) struct Access {
     /// Use HTTPS, and trust this certificate authority: tls/authority.crt beside the cluster file.
     #[arg(long, global = true, env = "KODO_CA", value_name = "FILE", value_parser = clap::builder::OsStringValueParser::new())]
     ca: Option<std::ffi::OsString>,
+    /// The cluster file that the command was given.
+    #[arg(skip)]
+    cluster_file: Option<PathBuf>,
 }
 
 impl Access {
@@ -72,7 +78,36 @@ impl Access {
     }
 
     pub(crate) fn login(&self) -> Result<Login, Error> {
-        self.login_or(None)
+        self.login_or(self.required_authority().as_deref())
+    }
+
+    /// The same access, for a command that was given a cluster file.
+    pub(crate) fn with_file(&self, file: Option<&Path>) -> Access {
+        Access { cluster_file: file.map(Path::to_owned), ..self.clone() }
+    }
+
+    /// The authority of the cluster file at hand, if that file requires TLS and has a named node. A host
+    /// that poses as the node would claim to accept HTTP, and so get the token.
+    fn required_authority(&self) -> Option<PathBuf> {
+        let file = self.cluster_file.as_deref().unwrap_or(Path::new("cluster.toml"));
+        let (cluster, ..) = crate::offline::load_without_secrets(file).ok()?;
+        let certificates =
+            Certificates::of(&cluster, file).filter(|own| own.mode() == TlsMode::Required)?;
+        let own = Vec::from_iter(
+            cluster
+                .nodes
+                .iter()
+                .flat_map(|node| &node.nics)
+                .flat_map(|nic| &nic.addresses)
+                .map(|cidr| cidr.address),
+        );
+        let mut named = self
+            .addresses()
+            .ok()?
+            .into_iter()
+            .flat_map(|node| node.to_string().to_socket_addrs())
+            .flatten();
+        named.any(|node| own.contains(&node.ip())).then(|| certificates.authority())
     }
 
     /// The same, with an authority for the case that the operator named none.

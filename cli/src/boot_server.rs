@@ -105,6 +105,7 @@ fn configure(asked: &BootServer, directory: PathBuf, boot: &Value) -> boot_serve
     }
     machines.extend_from_slice(&asked.machine);
     boot_server::BootServer {
+        only_range: false,
         directory,
         address: asked.address.address,
         length: asked.address.length,

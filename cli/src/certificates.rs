@@ -81,7 +81,7 @@ impl<'a> Certificates<'a> {
     pub(crate) fn why_not_renewed(&self, node: &str) -> Option<String> {
         let pem = self.tls.certificates.get(self.cluster.node_by_name(node)?)?.as_ref()?;
         let path = self.tls.path(node);
-        Some(match Identity::read(&pem.0).ok()?.validity().due() {
+        Some(match Identity::read(pem.expose()).ok()?.validity().due() {
             None => format!(
                 "{path} is not due for renewal by the clock of this host, so the clock of {node} \
                  seems wrong\n  try: `kodo status` shows it; set `ntp` in [cluster]"

@@ -87,7 +87,9 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
         Command::Restart(asked) => crate::restart::run(&asked, access.each()?),
         Command::Balancer(asked) => balancer(access, asked.action),
         Command::Certificate(asked) => crate::certificate::run(asked, &access.any()?),
-        Command::Volume(asked) => volume::run(&asked, access.each()?),
+        Command::Volume(asked) => {
+            volume::run(&asked, access.with_file(asked.cluster.as_deref()).each()?)
+        }
         Command::Drill(drill::Asked { kind: Some(kind), all: None }) => {
             order(&access.one()?, &Order::Drill { kind }, "the drill begins")
         }
@@ -119,7 +121,7 @@ fn carry_out(cli: Cli) -> Result<u8, Error> {
         Command::Explain { what: Explain::Timing { file } } => offline::explain_timing(&file),
         Command::Explain { what: Explain::Packet(asked) } => crate::explain_packet::run(&asked),
         Command::Simulate(asked) => {
-            let ask = || Ok::<_, Error>(access.any()?.status()?);
+            let ask = || Ok::<_, Error>(access.with_file(Some(&asked.file)).any()?.status()?);
             let status = asked.is_of_running().then(ask).transpose()?;
             offline::simulate(&asked, status.as_ref())
         }

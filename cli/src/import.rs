@@ -1,7 +1,7 @@
 //! `kodo import`: reads the old files, and writes the new ones. It overwrites nothing.
 
 use std::fs::{self, DirBuilder, File};
-use std::io::{self, Read as _, Write as _};
+use std::io::{self, Read as _};
 use std::os::unix::fs::DirBuilderExt as _;
 use std::path::{Path, PathBuf};
 
@@ -28,14 +28,25 @@ pub(crate) fn run(asked: &Import) -> Result<(), String> {
         asked.output.as_deref().and_then(Path::parent).unwrap_or(Path::new("")),
         &files,
     )?;
+    if asked.output.is_some() || !files.is_empty() {
+        let keys = files
+            .iter()
+            .filter(|file| String::from_utf8_lossy(&file.bytes).contains("PRIVATE KEY-----"));
+        let beside = asked.output.as_deref().unwrap_or(Path::new("cluster.toml"));
+        eprint!(
+            "{}",
+            crate::secret_files::ignore(
+                beside,
+                &Vec::from_iter(keys.map(|file| file.path.clone()))
+            )
+        );
+    }
     let Some(output) = &asked.output else {
         say(&text);
         return Ok(());
     };
-    let (written, output) = (
-        File::create_new(output).and_then(|mut file| file.write_all(text.as_bytes())),
-        output.display(),
-    );
+    // It may have the passwords of the old files.
+    let (written, output) = (crate::offline::create(output, &text), output.display());
     written.map_err(|error| {
         format!("{output} was not written: {error}; name a file that does not exist yet")
     })?;

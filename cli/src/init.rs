@@ -15,6 +15,7 @@ use kodo_host_tools::lab::TOKEN_FILE;
 
 use crate::exit::Error;
 use crate::offline::{SECRET_MODE, TOKEN_BYTES, random};
+use crate::secret_files;
 use crate::terminal::say;
 
 /// The files of a directory of the source tree: paths and contents.
@@ -142,13 +143,10 @@ fn example(name: &str, path: &Path) -> Result<String, String> {
         true => format!("kodo keygen --tls {}, and ", path.display()),
         false => String::new(),
     };
-    let ignored = ignore_secrets(path, &files).map_or_else(
-        |error| {
-            format!(
-                "Keep the secrets out of version control: .gitignore cannot be written: {error}"
-            )
-        },
-        |()| ".gitignore keeps them out of Git. Back them up elsewhere.".to_owned(),
+    let secret = files.iter().filter(|file| file.mode == SECRET_MODE);
+    let ignored = secret_files::ignore(
+        path,
+        &Vec::from_iter(secret.map(|file| secret_files::name(&file.path))),
     );
     let secrets = files[1..]
         .iter()
@@ -165,32 +163,12 @@ fn example(name: &str, path: &Path) -> Result<String, String> {
     };
     Ok(format!(
         "Wrote {path} from the example {name}, and new secrets: {secrets}.\n\
-         {password}{ignored}\n\
+         {password}{ignored}\
          Enter the MAC and IP addresses of your machines, then run: {certificates}kodo check {path}\n\
          Try it with `kodo lab --cluster {path}`, or build it with `kodo image --cluster {path} --out out`.\n{}",
         token.unwrap_or_default(),
         path = path.display(),
     ))
-}
-
-/// Extends the `.gitignore` beside the cluster file with the secret ones among `files`, and with
-/// patterns for the secrets and images that other commands write later.
-fn ignore_secrets(cluster_file: &Path, files: &[NewFile]) -> io::Result<()> {
-    const LATER: &str = "*.key *.pem *.password *.token *.env *.community *.url *.rotation/ /tls/ /out/ /new/ /.lab/ /.cache/";
-    let path = cluster_file.with_file_name(".gitignore");
-    let mut file = OpenOptions::new().append(true).create(true).open(&path)?;
-    let old = String::from_utf8_lossy(&fs::read(&path)?).into_owned();
-    let secret = files.iter().filter(|file| file.mode == SECRET_MODE);
-    let own = secret.filter_map(|file| Some(format!("/{}", file.path.file_name()?.display())));
-    let lacking = own
-        .chain(LATER.split(' ').map(str::to_owned))
-        .filter(|new| old.lines().all(|line| line != new));
-    let lacking = String::from_iter(lacking.map(|line| line + "\n"));
-    if lacking.is_empty() {
-        return Ok(());
-    }
-    let gap = if old.is_empty() { "" } else { "\n" };
-    write!(file, "{gap}# kodo's secrets, and images, which contain them\n{lacking}")
 }
 
 /// The cluster file, followed by the files that it names.

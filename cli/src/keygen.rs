@@ -8,6 +8,7 @@ use kodo_config::cluster::TlsMode;
 use crate::certificates::Certificates;
 use crate::exit::Error;
 use crate::offline;
+use crate::secret_files;
 use crate::terminal::say;
 
 /// Arguments of `kodo keygen`.
@@ -31,7 +32,8 @@ pub(crate) fn run(asked: &Keygen) -> Result<(), Error> {
     match (&asked.token, asked.file.as_deref()) {
         (Some(name), file) => offline::keygen_token(name, asked.viewer, file),
         (None, Some(file)) if asked.tls => certificates(file).map_err(Error::Refused),
-        (None, Some(file)) => offline::keygen(file),
+        (None, Some(file)) => offline::keygen(file)
+            .map(|()| say(&secret_files::ignore(file, &[secret_files::name(file)]))),
         (None, None) => Err(Error::Usage("keygen needs a file, or --token NAME".to_owned())),
     }
 }
@@ -45,6 +47,11 @@ fn certificates(file: &Path) -> Result<(), String> {
         say("Every node has a valid certificate: nothing was written.\n");
     }
     say(&written);
+    let directory = cluster.admin.iter().map(|admin| &admin.tls.directory);
+    say(&secret_files::ignore(
+        file,
+        &Vec::from_iter(directory.chain(cluster.secret_paths()).cloned()),
+    ));
     say(&match certificates.mode() {
         TlsMode::Off => "Set in `[admin]`: tls = \"required\". For a running cluster, apply \
                          tls = \"both\" first.\n"

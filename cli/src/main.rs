@@ -39,6 +39,7 @@ mod restart;
 mod rotate;
 mod run;
 mod schema;
+mod secret_files;
 mod show;
 mod simulate;
 mod table;

@@ -16,7 +16,7 @@ use itertools::Itertools as _;
 use kodo_api::Status;
 use kodo_config::cluster::Origin;
 use kodo_config::report::{Style, load, load_with, summary};
-use kodo_config::{Cluster, Secret, Severity, explain, secrets, text, words};
+use kodo_config::{Cluster, FileKind, Severity, explain, secrets, text, words};
 
 pub(crate) use kodo_sys::machine::random;
 
@@ -33,7 +33,8 @@ pub(crate) const SECRET_MODE: u32 = 0o600;
 pub(crate) fn check(path: &Path) -> Result<(), Error> {
     let (cluster, remarks) = load_with_remarks(path)?;
     say(&remarks);
-    crate::apply::check_published(path, &cluster).map_err(Error::Refused)?;
+    say(&crate::apply::check_published(path, &cluster).map_err(Error::Refused)?);
+    say(&crate::secret_files::warn_of_readable(path, &cluster));
     crate::certificates::check(&cluster, path).map_err(Error::Refused)?;
     say(&warnings_of_haproxy_files(path, &cluster));
     say(&ends_of_support(&cluster));
@@ -65,7 +66,7 @@ pub(crate) fn load_without_secrets(
 ) -> Result<(Cluster, String, BTreeSet<String>), Error> {
     let unread = RefCell::new(BTreeSet::new());
     let loader = |secret, name: &str| {
-        if secret == Secret::Recipe {
+        if secret == FileKind::Recipe {
             return secrets::beside(path)(secret, name);
         }
         unread.borrow_mut().insert(name.to_owned());
@@ -151,7 +152,7 @@ pub(crate) fn keygen(path: &Path) -> Result<(), Error> {
         })
     })?;
     say(&format!(
-        "Wrote a new key to {path}. Keep it out of version control, and set in `[cluster]`, or for a witness's key in `[witness]`:\n\n    key_file = \"{path}\"\n\nThe path is relative to the cluster file. All nodes need images with the same key; use `kodo apply` to change the key of running nodes.\n"
+        "Wrote a new key to {path}. Set in `[cluster]`, or for a witness's key in `[witness]`:\n\n    key_file = \"{path}\"\n\nThe path is relative to the cluster file. All nodes need images with the same key; use `kodo apply` to change the key of running nodes.\n"
     ));
     Ok(())
 }

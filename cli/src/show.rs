@@ -52,7 +52,7 @@ pub(crate) fn status(status: &Status) -> String {
             let _ = writeln!(out, "  {concern}");
         }
     }
-    out
+    out.lines().map(|line| crate::observe::printable(line) + "\n").collect()
 }
 
 fn facts(status: &Status) -> String {

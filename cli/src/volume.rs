@@ -35,7 +35,7 @@ pub(crate) struct Asked {
     target: Option<String>,
     /// For export and import: the cluster file. Its key encrypts the transfer.
     #[arg(long, value_name = "FILE", required_if_eq_any = [("action", "export"), ("action", "import")])]
-    cluster: Option<PathBuf>,
+    pub(crate) cluster: Option<PathBuf>,
     /// Stop the volume's services during the export, so that the archive is consistent.
     #[arg(long)]
     stop: bool,

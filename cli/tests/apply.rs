@@ -426,7 +426,7 @@ fn keys_change_in_three_steps_that_are_told() {
     let new = "5eb63bbbe01eeed093cb22bb8f5acdc3a1b2c3d4e5f60718293a4b5c6d7e8f90";
     let text = example().replace(&format!("key = \"{old}\""), "key_file = \"keys\"");
     let file = written("keyed.toml", &text);
-    assert!(secrets::beside(&file)(kodo_config::Secret::Key, "keys").is_err());
+    assert!(secrets::beside(&file)(kodo_config::FileKind::Key, "keys").is_err());
     let apply = |keys: &str| {
         written("keys", keys);
         kodo(&[&one], &["apply", "--yes", "--without", "node2"], &file)

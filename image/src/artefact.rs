@@ -166,6 +166,7 @@ pub(crate) struct BootSerial {
 /// - Huge pages cause compaction stalls in a real-time loop, so only programs that ask get them.
 /// - Without full preemption, a heartbeat waits for whatever the kernel does for another process,
 ///   such as loading a module or closing thousands of sockets.
+/// - A later `lockdown=` cannot lower the level, so the cluster file's replaces the default.
 /// - A node that boots others keeps its initramfs for them.
 pub(crate) fn append(node: Option<&str>, image: &Image, starts_others: bool) -> String {
     let name = node.map(|name| format!("kodo.node={name}"));
@@ -176,6 +177,12 @@ pub(crate) fn append(node: Option<&str>, image: &Image, starts_others: bool) -> 
         Some("panic=1 oops=panic softlockup_panic=1 nmi_watchdog=panic"),
         Some("loglevel=4 cryptomgr.notests lsm=lockdown,yama,landlock"),
         Some("transparent_hugepage=madvise"),
+        Some("slab_nomerge debugfs=off"),
+        image
+            .kernel_parameters
+            .iter()
+            .all(|word| !word.starts_with("lockdown="))
+            .then_some("lockdown=integrity"),
         Some(PREEMPTION),
         starts_others.then_some("retain_initrd"),
     ];

@@ -3,6 +3,7 @@
 //! leave nothing half-written.
 
 use crate::error::{Error, Result};
+use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};
 
 /// The cache's root directory.
@@ -56,10 +57,14 @@ impl Cache {
         self.put(key, &make(scratch.path())?)
     }
 
-    /// An empty directory on the cache's file system, removed when dropped.
+    /// An empty directory on the cache's file system, removed when dropped. It may get a whole image, so
+    /// only this user can enter it.
     pub fn scratch(&self) -> Result<tempfile::TempDir> {
         make_directory(&self.root)?;
-        let scratch = tempfile::Builder::new().prefix(".new-").tempdir_in(&self.root);
+        let scratch = tempfile::Builder::new()
+            .prefix(".new-")
+            .permissions(std::fs::Permissions::from_mode(0o700))
+            .tempdir_in(&self.root);
         scratch.map_err(|error| Error::file("make a directory in", &self.root, &error))
     }
 
@@ -101,6 +106,7 @@ mod tests {
         assert_eq!(cache.get("kernel/x"), None);
         for text in ["one", "two"] {
             let scratch = cache.scratch().expect("scratch");
+            assert_eq!(scratch.path().metadata().expect("scratch").permissions().mode() & 0o77, 0);
             let item = scratch.path().join("item");
             make_directory(&item).expect("item");
             write(&item.join("text"), text.as_bytes()).expect("text");

@@ -69,9 +69,9 @@ fn check_api_certificates(cluster: &Cluster, tls: &Tls, base: &Path) -> Result<V
     });
     for (node, own) in cluster.nodes.iter().zip(&tls.certificates) {
         let Some(own) = own else { continue };
-        let identity = Identity::read(&own.0).map_err(|why| unusable(tls, node, &why))?;
+        let identity = Identity::read(own.expose()).map_err(|why| unusable(tls, node, &why))?;
         // Without the issuer, the addresses can still be verified.
-        let authority = Authority::read(&pem).or_else(|| Authority::read(&own.0));
+        let authority = Authority::read(&pem).or_else(|| Authority::read(own.expose()));
         match authority.and_then(|authority| flaw(&authority, &identity, node)) {
             Some(Flaw { why, locks_out: true }) if tls.mode == TlsMode::Required => {
                 return Err(unusable(tls, node, &format!("{why}, so `kodo` would be locked out")));

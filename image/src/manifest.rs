@@ -23,7 +23,7 @@ pub(crate) struct Contents<'a> {
 #[derive(Debug, Serialize)]
 struct Service<'a> {
     name: &'a str,
-    command: &'a [String],
+    command: Vec<String>,
     /// Names only: values may be secrets.
     environment: Vec<&'a str>,
     directory: &'a str,
@@ -41,7 +41,7 @@ struct Content<'a> {
     link: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     size: Option<usize>,
-    /// Hash of the content, for secrets too: a random key cannot be recovered from its hash.
+    /// Absent, like the size, if a password could be guessed from it.
     #[serde(skip_serializing_if = "Option::is_none")]
     sha256: Option<String>,
     origin: &'a str,
@@ -60,6 +60,7 @@ impl<'a> Contents<'a> {
             if let (Some(program), true) = (content, path == "init") {
                 release = kodo_program::release::of_program(program);
             }
+            let content = content.filter(|_| !kodo_config::secrets::is_guessable(path));
             files.push(Content {
                 path: format!("/{path}"),
                 mode: format!("{:04o}", entry.mode),
@@ -89,7 +90,12 @@ fn service(root: &root::Built) -> Service<'_> {
     };
     Service {
         name: &root.name,
-        command: &root.launch.arguments,
+        command: root
+            .launch
+            .arguments
+            .iter()
+            .map(|word| kodo_config::diagnostic::without_secrets(word))
+            .collect(),
         environment: names.collect(),
         directory: &root.launch.directory,
         user: root.launch.identity.as_ref().map(|identity| identity.user),

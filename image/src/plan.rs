@@ -28,7 +28,7 @@ use kodo_config::cluster::{Console, Image};
 use kodo_config::files::{DIRECTORY, Listing};
 use kodo_config::published::Exposed;
 use kodo_config::start::{COMMON_FILTER, FILTERS};
-use kodo_config::{Diagnostic, Secret, Severity, seccomp};
+use kodo_config::{Diagnostic, FileKind, Severity, seccomp};
 use kodo_sealed::slot::{Signer, signer};
 
 use crate::artefact::{self, BootNic, BootPort, BootSerial, BootWitness};
@@ -145,9 +145,9 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
     let name = cluster_file.display().to_string();
     let (secrets, sealed) = (RefCell::new(Vec::new()), RefCell::new(Vec::new()));
     let beside = kodo_config::secrets::beside(cluster_file);
-    let loader = |secret: Secret, path: &str| {
+    let loader = |secret: FileKind, path: &str| {
         let content = beside(secret, path)?;
-        if matches!(secret, Secret::Sealed) {
+        if matches!(secret, FileKind::Sealed) {
             sealed.borrow_mut().push((path.to_owned(), content.clone()));
             return Ok(content);
         }
@@ -167,7 +167,8 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
     for (path, text) in sealed.into_inner() {
         let bytes = kodo_sealed::seal_secret(&cluster.keys[0], &text)
             .map_err(|why| Error::new(format!("cannot seal {path}")).because(why))?;
-        let carried = format!("etc/kodo/{}", kodo_config::secrets::carried(Secret::Sealed, &path));
+        let carried =
+            format!("etc/kodo/{}", kodo_config::secrets::carried(FileKind::Sealed, &path));
         files.push(File::private(&carried, bytes, &path));
     }
     files.extend(crate::served::resolver(&cluster));

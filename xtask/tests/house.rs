@@ -45,7 +45,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("kodo-sys", &[]),
     ("kodo-api", &["kodo-engine", "kodo-node"]),
     ("kodo-tls", &[]),
-    ("kodo-sync", &["kodo-sealed"]),
+    ("kodo-sync", &["kodo-sealed", "kodo-settings"]),
     ("kodo-fence", &["kodo-settings", "kodo-http", "kodo-tls"]),
     (
         "kodo-admin",

@@ -296,7 +296,9 @@ fn served(cluster: &Cluster) -> Option<&Service> {
         Member::Service(at) => Some(&cluster.services[*at]),
         _ => None,
     });
-    services.filter(|service| service.port != 0).max_by_key(|service| service.port == 80)
+    services
+        .filter(|service| service.port != 0 && !service.private)
+        .max_by_key(|service| service.port == 80)
 }
 
 /// The first of the operator's tokens that the cluster file accepts.

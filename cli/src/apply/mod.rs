@@ -183,7 +183,7 @@ fn change(
     }
     say(&differences(&nodes.found, &read));
     say(&moves(cluster, nodes));
-    let known = knows(cluster, &login.token);
+    let known = knows(cluster, login.token.expose());
     if !known {
         say("Your token is not in this file: the nodes refuse it once they run the file.\n");
     }

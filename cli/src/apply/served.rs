@@ -21,19 +21,50 @@ fn read(path: &Path, cluster: &Cluster, service: &Service) -> Option<Result<Vec<
     files.map_err(|error| format!("service {}: {error}", service.name)).transpose()
 }
 
-/// For `kodo check`: refuses secrets among the pages. Skips directories that cannot be read: they
-/// may be generated later, and `kodo image` and `kodo apply` report them.
+/// For `kodo check`: refuses secrets among the pages, and returns warnings. Files that cannot be read
+/// may be generated later.
 ///
 /// # Errors
 /// The file that would publish a secret.
-pub(crate) fn check_published(path: &Path, cluster: &Cluster) -> Result<(), String> {
-    cluster.services.iter().try_for_each(|service| match read(path, cluster, service) {
-        Some(Err(why)) if service.proxies_of.is_some() => Err(why),
-        Some(Ok(files)) => {
-            published::check(cluster, service, &files).map_err(|why| why.to_string())
+pub(crate) fn check_published(path: &Path, cluster: &Cluster) -> Result<String, String> {
+    let mut warnings = String::new();
+    for service in &cluster.services {
+        match read(path, cluster, service) {
+            None => {}
+            Some(Err(why)) if service.proxies_of.is_some() => return Err(why),
+            Some(Err(why)) => _ = writeln!(warnings, "warning: not searched for secrets: {why}"),
+            Some(Ok(files)) => {
+                published::check(cluster, service, &files).map_err(|why| why.to_string())?;
+            }
         }
-        _ => Ok(()),
-    })
+        let places =
+            Vec::from_iter(service.layout().into_iter().flat_map(|layout| layout.places.values()));
+        let directory =
+            service.files.iter().filter(|_| places.is_empty()).map(toml::Spanned::get_ref);
+        for source in directory
+            .chain(places.iter().copied())
+            .filter_map(|source| path.with_file_name(source).canonicalize().ok())
+        {
+            warn_of_outward_links(&source, &source, &mut warnings);
+        }
+    }
+    Ok(warnings)
+}
+
+/// Warns of each symbolic link below `directory` whose target is not below `top`.
+fn warn_of_outward_links(top: &Path, directory: &Path, warnings: &mut String) {
+    for path in directory.read_dir().into_iter().flatten().flatten().map(|entry| entry.path()) {
+        if !path.is_symlink() {
+            warn_of_outward_links(top, &path, warnings);
+        } else if let Some(target) =
+            path.canonicalize().ok().filter(|target| !target.starts_with(top))
+        {
+            let _ = writeln!(
+                warnings,
+                "warning: the link {path:?} leaves its directory: the service gets a copy of {target:?}"
+            );
+        }
+    }
 }
 
 /// For `kodo diff OLD NEW`: one line for each service whose files differ or cannot be compared.

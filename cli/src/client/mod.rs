@@ -38,7 +38,7 @@ pub(crate) const NOBODY_ANSWERS: &str =
 /// The operator's token, and how it travels.
 #[derive(Clone, Debug)]
 pub(crate) struct Login {
-    pub(crate) token: String,
+    pub(crate) token: kodo_settings::Secret,
     /// With these settings the client uses HTTPS, and never falls back.
     tls: Option<Arc<rustls::ClientConfig>>,
     /// The nodes that are known to accept plain HTTP.
@@ -47,7 +47,7 @@ pub(crate) struct Login {
 
 impl Login {
     pub(crate) fn new(token: String, tls: Option<Arc<rustls::ClientConfig>>) -> Login {
-        Login { token, tls, plain: Arc::default() }
+        Login { token: token.into(), tls, plain: Arc::default() }
     }
 }
 
@@ -275,7 +275,7 @@ impl Client {
     ) -> Result<Answer, ureq::Error> {
         let scheme = if self.login.tls.is_some() { "https" } else { "http" };
         let request = Request::builder().method(method).uri(format!("{scheme}://{node}{path}"));
-        let token = format!("Bearer {}", self.login.token);
+        let token = format!("Bearer {}", self.login.token.expose());
         let limit = if self.streams && path == api::RUN {
             api::LONGEST_RUN
         } else if self.streams {

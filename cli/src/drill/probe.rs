@@ -39,7 +39,7 @@ impl Target {
             match *member {
                 Member::Vip(vip) => addresses.push(cluster.vips[vip].addresses[0].address),
                 Member::Service(service) if cluster.services[service].proxies_of.is_none() => {
-                    ports.extend(cluster.services[service].ports());
+                    ports.extend(cluster.services[service].public_ports());
                 }
                 Member::Service(_) | Member::Volume(_) => {}
             }

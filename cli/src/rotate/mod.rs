@@ -147,7 +147,7 @@ pub(crate) fn run(asked: &Rotate, access: &Access, tools: &Tools) -> Result<(), 
             path.display()
         ));
     }
-    say(&remaining::describe(&cluster, &named, rotation.own_authority().is_some()));
+    say(&remaining::describe(&cluster, rotation.own_authority().is_some()));
     Ok(())
 }
 

@@ -1,14 +1,14 @@
 //! The secrets on an old disk that only the operator can change.
 
 use itertools::Itertools as _;
-use kodo_config::{Cluster, Secret};
-
-use super::secrets::Named;
+use kodo_config::{Cluster, FileKind};
 
 /// Lists the secrets that the operator must change by hand. `has_new_authority` is true if the
 /// rotation has replaced the API's certificates.
-pub(super) fn describe(cluster: &Cluster, named: &Named, has_new_authority: bool) -> String {
-    let files = |kind| named.all.iter().filter(move |(own, _)| *own == kind).map(|(_, path)| path);
+pub(super) fn describe(cluster: &Cluster, has_new_authority: bool) -> String {
+    let files = |kind| {
+        cluster.secret_files.iter().filter(move |file| file.kind == kind).map(|file| &file.path)
+    };
     let is_of_api = |path: &&String| {
         let mut all = cluster.admin.iter().cartesian_product(&cluster.nodes);
         all.any(|(admin, node)| admin.tls.path(&node.name) == **path)
@@ -20,14 +20,12 @@ pub(super) fn describe(cluster: &Cluster, named: &Named, has_new_authority: bool
     let rows: [(&str, Vec<&String>); 7] = [
         (
             "the API's certificates",
-            files(Secret::Sealed).filter(|file| is_of_api(file) && !has_new_authority).collect(),
+            files(FileKind::Sealed).filter(|file| is_of_api(file) && !has_new_authority).collect(),
         ),
-        ("BMC passwords", files(Secret::Password).collect()),
+        ("BMC passwords", files(FileKind::Password).collect()),
         (
             "passwords, communities and URLs for monitoring, keys for BGP and ACME, and environment files",
-            files(Secret::Sealed)
-                .filter(|file| !is_of_api(file) && !named.public.contains(file))
-                .collect(),
+            files(FileKind::Sealed).filter(|file| !is_of_api(file)).collect(),
         ),
         (
             "the proxies' TLS keys",

@@ -1,12 +1,11 @@
 //! The old and the new secrets of a rotation, and its progress. They are kept in the directory
 //! `FILE.rotation` until it is finished.
 
-use std::cell::RefCell;
 use std::path::{Path, PathBuf};
 use std::slice;
 
-use kodo_config::secrets::{self, key_file};
-use kodo_config::{Cluster, Secret};
+use kodo_config::secrets::key_file;
+use kodo_config::{Cluster, FileKind};
 use kodo_engine::Key;
 use serde::{Deserialize, Serialize};
 
@@ -18,43 +17,26 @@ use crate::offline::{SECRET_MODE, random};
 const STATE: &str = "state.json";
 const TLS: &str = "tls";
 
-/// The secret files that a cluster file names.
+/// The key files that a cluster file names.
 pub(super) struct Named {
     key: PathBuf,
     witness: Option<PathBuf>,
-    /// All of them, as they are written there.
-    pub(super) all: Vec<(Secret, String)>,
-    /// Those among them that have only certificates.
-    pub(super) public: Vec<String>,
 }
 
 impl Named {
-    /// Collects the secret files that the cluster file names, by parsing it again. Fails if the
-    /// cluster key or the witness's key is written in the cluster file itself.
+    /// Fails if the cluster key or the witness's key is written in the cluster file itself.
     pub(super) fn in_file(file: &Path, cluster: &Cluster) -> Result<Named, String> {
-        let (all, beside) = (RefCell::new(Vec::new()), secrets::beside(file));
-        let load = |secret, path: &str| {
-            all.borrow_mut().push((secret, path.to_owned()));
-            beside(secret, path)
-        };
-        // The caller has reported its errors.
-        let _ = Cluster::parse("", &read_required(file)?, &load);
-        let all = all.into_inner();
         let path = |secret, table: &str| {
-            let found = all.iter().find(|(kind, _)| *kind == secret);
-            found.map(|(_, path)| file.with_file_name(path)).ok_or_else(|| {
+            let found = cluster.secret_files.iter().find(|named| named.kind == secret);
+            found.map(|named| file.with_file_name(&named.path)).ok_or_else(|| {
                 format!(
                     "[{table}] has its key in the cluster file, which this command does not edit\n  \
                      try: move the 64 digits to a file {table}.key, and write key_file = \"{table}.key\""
                 )
             })
         };
-        let witness = cluster.witness.as_ref().map(|_| path(Secret::Witness, "witness"));
-        let is_public =
-            |text: String| text.contains("BEGIN CERTIFICATE") && !text.contains("PRIVATE KEY");
-        let public = all.iter().filter(|(secret, path)| beside(*secret, path).is_ok_and(is_public));
-        let public = public.map(|(_, path)| path.clone()).collect();
-        Ok(Named { key: path(Secret::Key, "cluster")?, witness: witness.transpose()?, all, public })
+        let witness = cluster.witness.as_ref().map(|_| path(FileKind::Witness, "witness"));
+        Ok(Named { key: path(FileKind::Key, "cluster")?, witness: witness.transpose()? })
     }
 }
 

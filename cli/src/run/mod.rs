@@ -50,7 +50,11 @@ pub(crate) fn run(asked: &Asked, access: &Access) -> u8 {
     let attempt = || {
         let cluster = loaded(&asked.cluster).map_err(Error::Drawn)?;
         check(asked, &cluster)?;
-        let candidates = reserve(&asked.service, &run::key(&cluster.keys[0]), access)?;
+        let candidates = reserve(
+            &asked.service,
+            &run::key(&cluster.keys[0]),
+            &access.with_file(Some(&asked.cluster)),
+        )?;
         let mut chosen = first_ready(&asked.service, candidates)?;
         chosen.requests.send(&Request::Start(asked.command.clone()))?;
         relay(chosen)

@@ -10,7 +10,7 @@ use std::io::{self, Read, Seek as _, SeekFrom};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
-use kodo_config::Secret;
+use kodo_config::FileKind;
 use kodo_config::cluster::Network;
 use kodo_config::secrets::{self, parse_keys};
 use kodo_engine::Key;
@@ -182,13 +182,13 @@ impl NodeTable {
 pub(super) fn carried(
     image: &Files,
     keys: &[Key],
-    secret: Secret,
+    secret: FileKind,
     path: &str,
 ) -> Result<String, String> {
     let name = format!("etc/kodo/{}", secrets::carried(secret, path));
     let bytes = image.get(&name).ok_or("it is not in the image")?.clone();
     match secret {
-        Secret::Sealed => kodo_sealed::open_secret(keys, bytes).ok_or("another key".into()),
+        FileKind::Sealed => kodo_sealed::open_secret(keys, bytes).ok_or("another key".into()),
         _ => kodo_config::text::decode(bytes),
     }
 }
@@ -210,8 +210,21 @@ fn read_slot(path: &Path) -> io::Result<Option<(String, Vec<u8>)>> {
     let Some(label) = Label::read(&bytes).filter(|label| label.length >= PAGE as u64) else {
         return Ok(None);
     };
+    if label.length > file_system_size(&bytes) {
+        return Err(io::Error::other(
+            "its first slot is damaged: the image would be longer than its file system",
+        ));
+    }
     (&file).take(label.length - PAGE as u64).read_to_end(&mut bytes)?;
     Ok((bytes.len() as u64 == label.length).then_some((label.image, bytes)))
+}
+
+/// The bytes of the FAT volume that begins with this page. One of its two counts of sectors is zero.
+fn file_system_size(page: &[u8]) -> u64 {
+    let field = |at: usize, bytes| {
+        page.iter().skip(at).take(bytes).rfold(0, |number, byte| number << 8 | u64::from(*byte))
+    };
+    field(11, 2) * (field(19, 2) + field(32, 4))
 }
 
 /// Extracts the [`Files`] from the initramfs in the bytes of a slot.

@@ -291,7 +291,7 @@ impl Upgrade<'_> {
     /// first whether it accepts the token that nodes derive from the image's key.
     fn check_key(&self, peer: &Peer) -> Result<(), Outcome> {
         let mut member = self.login.clone();
-        member.token = member_token(&self.image.key);
+        member.token = member_token(&self.image.key).into();
         match peer.client(&member).get::<api::Active>(api::ACTIVE) {
             Err(Failure::Unauthorised(..)) => Err(Outcome::Refused(
                 "the image belongs to another cluster: this node does not have its key".to_owned(),

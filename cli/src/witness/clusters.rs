@@ -8,7 +8,7 @@ use std::collections::HashSet;
 use std::path::Path;
 
 use itertools::Itertools as _;
-use kodo_config::{Cluster, Diagnostic, Secret, Severity, secrets};
+use kodo_config::{Cluster, Diagnostic, FileKind, Severity, secrets};
 use kodo_engine::Key;
 use serde::Deserialize;
 
@@ -101,20 +101,20 @@ fn listed(file: &Path, entry: Entry) -> Result<Served, String> {
 
 fn cluster_file(file: &Path, text: &str) -> Result<Served, String> {
     let (here, accepted) = (secrets::beside(file), Cell::new(None));
-    let load = |secret: Secret, path: &str| match secret {
+    let load = |secret: FileKind, path: &str| match secret {
         // Nodes have one key. The witness has two during a rotation.
-        Secret::Witness => {
+        FileKind::Witness => {
             let keys = secrets::parse_keys(&here(secret, path)?)?;
             let first = secrets::key_file(&keys[..1], None);
             accepted.set(Some(keys));
             Ok(first)
         }
-        Secret::Recipe => here(secret, path),
+        FileKind::Recipe => here(secret, path),
         // Placeholders of the right form. Nothing here uses them.
-        Secret::Key => Ok((0..32).map(|byte| format!("{byte:02x}")).collect()),
-        Secret::Sealed => secrets::stand_in(secret, path),
-        Secret::Password => Ok("nothing".to_owned()),
-        Secret::Tokens => Ok(secrets::token_line("nobody", "nothing")),
+        FileKind::Key => Ok((0..32).map(|byte| format!("{byte:02x}")).collect()),
+        FileKind::Sealed => secrets::stand_in(secret, path),
+        FileKind::Password => Ok("nothing".to_owned()),
+        FileKind::Tokens => Ok(secrets::token_line("nobody", "nothing")),
     };
     let cluster = Cluster::parse(&file.display().to_string(), text, &load);
     let cluster = cluster.map_err(|diagnostics| {

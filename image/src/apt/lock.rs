@@ -47,7 +47,11 @@ impl Lock {
                 && text.chars().all(|c| c.is_ascii_alphanumeric() || "+-.:~".contains(c))
         };
         let valid = |package: &&Package| {
-            plain(&package.name) && plain(&package.version) && package.sha256.len() == 64
+            let stays_on_mirror =
+                package.suite.is_none() || package.filename.split(['/', '_']).all(plain);
+            [&package.name, &package.version, &package.sha256].into_iter().all(|text| plain(text))
+                && package.sha256.len() == 64
+                && stays_on_mirror
         };
         match lock.packages.iter().find(|package| !valid(package)) {
             Some(package) => Err(refuse(&format!("the entry of {:?} is damaged", package.name))),

@@ -44,9 +44,9 @@ pub struct Dependency {
 pub type Packages = BTreeMap<String, Package>;
 
 impl Package {
-    /// `name_version`, safe as a file name.
+    /// A file name for the cache. It has the hash, so that an altered lock file supplies no other build.
     pub fn tag(&self) -> String {
-        format!("{}_{}", self.name, self.version.replace(':', "%3a"))
+        format!("{}_{}_{:.32}", self.name, self.version.replace(':', "%3a"), self.sha256)
     }
 
     /// The origin that `manifest.json` gives for files of this package.
@@ -118,7 +118,7 @@ mod tests {
         assert_eq!(package.version, "6.12.1-1");
         assert_eq!(package.size, 1324);
         assert_eq!(package.upstream, "linux-signed-amd64");
-        assert_eq!(package.tag(), "linux-image-6.12-amd64_6.12.1-1");
+        assert_ne!(package.tag(), Package { sha256: "0".repeat(64), ..package.clone() }.tag());
         assert_eq!(package.needs, ["linux-image-6.12.1+deb12-amd64", "kmod", "x"]);
         let [kernel, kmod] = package.depends.as_slice() else {
             panic!("{:?}", package.depends);

@@ -319,11 +319,12 @@ mod tests {
         deb.append(&header, data.as_slice()).expect("a package");
         let deb = deb.into_inner().expect("a package");
         make_directory(&cache.join("deb")).expect("directory");
-        write(&cache.join(format!("deb/{name}_1.deb")), &deb).expect("file");
+        let sha256 = hex(&Sha256::digest(&deb));
+        write(&cache.join(format!("deb/{name}_1_{sha256:.32}.deb")), &deb).expect("file");
         Package {
             name: name.into(),
             version: "1".into(),
-            sha256: hex(&Sha256::digest(&deb)),
+            sha256,
             needs: needs.iter().map(|need| (*need).to_owned()).collect(),
             provides: vec![format!("{name}-virtual")],
             ..Package::default()
@@ -452,8 +453,9 @@ mod tests {
     #[test]
     fn a_package_that_is_not_the_promised_one_is_refused() {
         let dir = tempfile::tempdir().expect("directory");
-        let mut offers = offers(dir.path());
-        offers.get_mut("app").expect("app").sha256 = "0".repeat(64);
+        let offers = offers(dir.path());
+        write(&dir.path().join(format!("deb/{}.deb", offers["app"].tag())), b"other")
+            .expect("file");
         let error = build(dir.path(), &offers, &[], &Tree::default()).expect_err("refused");
         assert!(error.to_string().contains("hash differs"), "{error}");
     }

@@ -157,7 +157,7 @@ impl Client {
             }
         }
         let binding = setup.account.binding.as_ref().map(|(id, key)| {
-            let key = base64::engine::general_purpose::URL_SAFE_NO_PAD.decode(&key.0);
+            let key = base64::engine::general_purpose::URL_SAFE_NO_PAD.decode(key.expose());
             ExternalAccountKey::new(id.clone(), &key.unwrap_or_default())
         });
         let new = NewAccount {

@@ -1,12 +1,17 @@
 //! The state that all requests and background tasks share, and the status that is made from it.
 
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::SystemTime;
 
 use kodo_api::{self as api, Clock};
+use kodo_engine::surface::Level;
+use kodo_node::fact::Class;
 use kodo_node::io::{Reply, Request};
 use kodo_settings::admin::TlsMode;
 use kodo_tls::{Identity, Validity};
+use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 
 use crate::events::{Events, log_to_console};
@@ -26,6 +31,10 @@ pub(crate) struct App {
     pub(crate) events: Arc<Events>,
     /// Answers of the other nodes.
     pub(crate) heard: Heard,
+    /// The last challenge of each other node; `None` if its release has none.
+    pub(crate) challenges: Mutex<BTreeMap<SocketAddr, Option<String>>>,
+    /// One permit for each byte that large bodies may still take.
+    pub(crate) body_room: Arc<Semaphore>,
     pub(crate) journal: Mutex<Journal>,
     pub(crate) reports: Mutex<Reports>,
     pub(crate) history: Mutex<Histories>,
@@ -61,6 +70,8 @@ impl App {
             settings: Mutex::default(),
             events: Arc::new(Events::new(Arc::clone(&node))),
             heard: Heard::default(),
+            challenges: Mutex::default(),
+            body_room: Arc::new(Semaphore::new(limits::BODIES)),
             journal: Mutex::new(Journal::new(&config)),
             reports: Mutex::default(),
             history: Mutex::default(),
@@ -86,7 +97,7 @@ impl App {
         };
         let pem = config.certificate.as_ref().filter(|_| config.tls != TlsMode::Off);
         let tls = pem.and_then(|pem| {
-            tls(&pem.0)
+            tls(pem.expose())
                 .inspect_err(|why| log_to_console(&format!("its certificate is unusable: {why}")))
                 .ok()
         });
@@ -95,6 +106,13 @@ impl App {
 
     pub(crate) fn config(&self) -> Arc<AdminConfig> {
         Arc::clone(&lock(&self.settings).0)
+    }
+
+    /// Logs who has given a command that the node does not log itself.
+    pub(crate) async fn log_command(&self, operator: &str, command: &str) {
+        let mut text = format!("operator {operator}: {command}").replace(char::is_control, " ");
+        text.truncate(text.floor_char_boundary(kodo_node::limits::LOG_TEXT));
+        self.node.note(Class::new(Level::Info, api::EventKind::Command, ""), text.trim_end()).await;
     }
 
     pub(crate) fn tls(&self) -> Option<Arc<Tls>> {

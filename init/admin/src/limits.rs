@@ -21,6 +21,10 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 pub const BODY: usize = 1024;
 /// Bytes of a sealed update. The nodes' `reader` child accepts no more.
 pub const FILE: usize = (4 << 20) + 128 * 1024;
+/// Bytes of all such bodies at once. Further requests wait.
+pub const BODIES: usize = 2 * FILE;
+/// Bytes of another node's request, which names the parts of files that it lacks.
+pub const MEMBER_BODY: usize = 64 * 1024;
 /// Time for PID 1 to answer a request that a helper carries out, without the extra time for its data.
 pub const FILE_TIMEOUT: Duration = Duration::from_secs(6);
 /// Time for PID 1 to answer an operator. It normally takes microseconds. A command without an

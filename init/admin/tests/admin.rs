@@ -549,13 +549,18 @@ fn an_update_that_a_node_missed_comes_from_another_one() {
         files: [("web".to_owned(), page)].into(),
         applied: kodo_api::Applied::default(),
     };
-    let tokens = vec!["of the cluster".to_owned()];
-    let alone = || admin::Others { tokens: tokens.clone(), ..admin::Others::default() };
+    let alone = |token: &str| admin::Others {
+        tokens: vec![token.into()],
+        keys: vec![kodo_engine::Key([7; 32])],
+        nodes: Vec::new(),
+    };
     let update = vec![7; 300_000];
-    let (ahead, _) = recording_pid1(active(5, 50), Some(update.clone()), alone());
+    let (ahead, _) = recording_pid1(active(5, 50), Some(update.clone()), alone("of the cluster"));
     let name = |name: &str| name.try_into().unwrap();
-    let others =
-        admin::Others { nodes: vec![(name("node2"), vec![ahead.address.ip()])], ..alone() };
+    let others = admin::Others {
+        nodes: vec![(name("node2"), vec![ahead.address.ip()])],
+        ..alone("never sent")
+    };
     let (_behind, kept) = recording_pid1(active(4, 40), None, others);
     assert_eq!(kept.recv().unwrap(), ("node2".to_owned(), update));
     // An operator's token is not valid for a node, nor the other way round.
@@ -564,6 +569,8 @@ fn an_update_that_a_node_missed_comes_from_another_one() {
     assert_eq!((asked.0, &asked.1["number"]), (200, &json!(5)));
     assert_eq!(asked.1["release"], "0.2.0+test");
     assert_eq!(ahead.call("GET", "/v1/status", Some("of the cluster"), "").0, 401);
+    // It has no peer of an older release, so a body needs a signature.
+    assert_eq!(ahead.call("POST", "/v1/files", Some("of the cluster"), "body").0, 401);
 }
 
 #[test]

@@ -7,7 +7,7 @@ mod common;
 use std::process::Command;
 
 use common::child::{self, Child, PORT, SECRET};
-use kodo_config::cluster::Password;
+use kodo_config::cluster::Secret;
 use kodo_config::cluster::TlsMode;
 use kodo_engine::NodeSet;
 use kodo_node::io::Reply;
@@ -21,7 +21,7 @@ fn statuses(mode: TlsMode) -> [String; 3] {
     let child = Child::configured(
         |config| {
             (config.tls, config.certificate) =
-                (mode, (mode != TlsMode::Off).then_some(Password(pem)));
+                (mode, (mode != TlsMode::Off).then_some(Secret::from(pem)));
         },
         |pid1, asks| {
             child::serve(&pid1, &asks, |_| Some(Reply::Ok { nodes: 2, disks: NodeSet::EMPTY }));

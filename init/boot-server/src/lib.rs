@@ -50,6 +50,8 @@ pub struct BootServer {
     /// The first and the last address for machines that boot. `None`: another server assigns
     /// addresses.
     pub range: Option<(Ipv4Addr, Ipv4Addr)>,
+    /// Only the addresses of the range get files, and not the rest of the LAN.
+    pub only_range: bool,
     /// MAC addresses of the machines that get the first addresses of the range. Servers with the
     /// same list never lease one address to two of these machines.
     pub first: Vec<String>,
@@ -94,13 +96,23 @@ impl BootServer {
         Network { address: self.address, length: self.length }
     }
 
-    /// Whether a client may fetch the files. Binding to one address is not enough, because Linux
+    /// Whether a client is in a served network. Binding to one address is not enough, because Linux
     /// accepts packets for it on every interface.
     fn serves(&self, client: IpAddr) -> bool {
         let IpAddr::V4(client) = client else {
             return false;
         };
         self.lan().contains(client) || self.networks.iter().any(|network| network.contains(client))
+    }
+
+    /// Why a client may not fetch the files, if that is so.
+    fn refusal(&self, client: IpAddr) -> Option<&'static str> {
+        match self.range.filter(|_| self.only_range) {
+            Some((first, last)) => {
+                (client < first || client > last).then_some("it is not in `boot_range`")
+            }
+            None => (!self.serves(client)).then_some("it is not in a served network"),
+        }
     }
 
     /// Whether machines with unknown MAC addresses are answered.
@@ -267,11 +279,10 @@ fn serve_http(listener: &TcpListener, port: u16, config: &BootServer, events: &E
         roles: None,
     };
     let admits = |client: IpAddr| {
-        let is_served = config.serves(client);
-        if !is_served {
-            events.warn(format!("HTTP: refused {client}: it is not in a served network"));
-        }
-        is_served
+        config
+            .refusal(client)
+            .inspect(|why| events.warn(format!("HTTP: refused {client}: {why}")))
+            .is_none()
     };
     match kodo_web_server::run_on(listener, &admits, site) {
         Ok(()) => "terminated".to_owned(),

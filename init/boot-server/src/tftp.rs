@@ -16,7 +16,7 @@ use crate::log::Event;
 use crate::{BootServer, Events, limits};
 
 /// The UDP port for requests.
-pub(crate) const PORT: u16 = 69;
+pub const PORT: u16 = 69;
 
 const READ: u8 = 1;
 const WRITE: u8 = 2;
@@ -104,8 +104,8 @@ pub(crate) fn serve(socket: &UdpSocket, config: &Arc<BootServer>, events: &Event
             Err(error) => return error,
         };
         let warn = |why: &str| events.warn(format!("TFTP: refused {}: {why}", client.ip()));
-        if !config.serves(client.ip()) {
-            warn("it is not in a served network");
+        if let Some(why) = config.refusal(client.ip()) {
+            warn(why);
             continue;
         }
         if buffer[..length].starts_with(&[0, WRITE]) {

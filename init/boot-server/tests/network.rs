@@ -43,6 +43,7 @@ impl Server {
         std::fs::write(directory.path().join("network/initrd"), &content).unwrap();
         std::fs::write(directory.path().join("outside"), "not served").unwrap();
         let config = BootServer {
+            only_range: false,
             directory: directory.path().join("network"),
             address: SERVER.parse().unwrap(),
             length: 24,

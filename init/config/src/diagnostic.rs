@@ -3,10 +3,15 @@
 //! Owns the structure of a message, and its plain form in one paragraph. `report` draws messages
 //! with the lines of the file. A message never contains the text of a secret.
 
+mod mask;
+
 use core::fmt;
 use core::ops::Range;
 
 use toml::Spanned;
+
+pub(crate) use self::mask::is_secret_name;
+pub use self::mask::without_secrets;
 
 /// How many messages of one severity are kept: more than an author corrects before the next check.
 const MESSAGES: usize = 50;
@@ -252,8 +257,10 @@ impl<'a> Sink<'a> {
     /// All messages, the most serious first, then in the order of the file.
     pub(crate) fn finish(mut self) -> Vec<Diagnostic> {
         let mut items = core::mem::take(&mut self.items);
+        let shown = without_secrets(self.text);
         for item in &mut items {
             self.complete(item);
+            self.remove_secrets(item, &shown);
         }
         items.sort_by_key(|item| (item.severity, item.span.start));
         if self.more {
@@ -276,6 +283,20 @@ impl<'a> Sink<'a> {
         for related in &mut item.related {
             related.span = self.clamp(&related.span);
             related.at = self.position(related.span.start);
+        }
+    }
+
+    /// A message may quote the lines that it is about. `shown` is the file without its secrets.
+    fn remove_secrets(&self, item: &mut Diagnostic, shown: &str) {
+        let lines = whole_lines(self.text, &item.span);
+        let (original, shown) = (&self.text[lines.clone()], &shown[lines]);
+        if original == shown {
+            return;
+        }
+        let texts = [&mut item.label, &mut item.reason, &mut item.help].into_iter().flatten();
+        for text in texts.chain([&mut item.message]).chain(item.fix.as_mut().map(|(_, text)| text))
+        {
+            *text = mask::scrub(text, original, shown);
         }
     }
 
@@ -308,6 +329,11 @@ fn shorten(text: &mut String) {
     }
 }
 
+/// Extends a place to the whole lines around it.
+pub(crate) fn whole_lines(text: &str, place: &Range<usize>) -> Range<usize> {
+    let start = text[..place.start].rfind('\n').map_or(0, |at| at + 1);
+    start..text[place.end..].find('\n').map_or(text.len(), |at| place.end + at)
+}
 #[cfg(test)]
 mod tests {
     use super::*;

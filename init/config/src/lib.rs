@@ -30,7 +30,7 @@ pub use crate::features::service::seccomp;
 pub use crate::features::service::{job::Schedule, recipe, start};
 pub use crate::features::{bgp, filter, monitoring};
 pub use crate::shared::changes::{Change, Place, Takes};
-pub use crate::shared::secrets::{Loader, Secret};
+pub use crate::shared::secrets::{FileKind, Loader};
 pub use crate::shared::size::parse_size;
 pub use crate::shared::{secrets, text, time, words};
 #[cfg(feature = "report")]
@@ -44,6 +44,7 @@ pub mod ipvs {
 
 /// The generated files of proxies.
 pub mod haproxy {
+    pub use crate::features::proxy::acme::CHALLENGES;
     pub use crate::features::proxy::haproxy::{
         CONFIGURATION, EXPIRES_FIRST, Failover, MASTER, MAX_CONNECTIONS, NODE_LIMIT, REQUEST_LOG,
         STATISTICS, THREADS, authority, certificate, configuration, described, description,

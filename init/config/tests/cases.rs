@@ -12,7 +12,7 @@ use std::fs;
 use std::path::Path;
 
 use kodo_config::report::{Style, render, summary};
-use kodo_config::{Cluster, Secret};
+use kodo_config::{Cluster, FileKind};
 
 struct Case<'a> {
     name: &'a str,
@@ -72,7 +72,7 @@ impl Case<'_> {
 /// The messages for a file that is refused.
 fn said(name: &str, text: &str) -> String {
     let file = format!("{name}.toml");
-    let no_secrets = |_: Secret, _: &str| Err("No such file or directory (os error 2)".into());
+    let no_secrets = |_: FileKind, _: &str| Err("No such file or directory (os error 2)".into());
     let items = Cluster::parse(&file, text, &no_secrets).expect_err(name);
     let drawn = render(&items, text, Style::Plain);
     let mut said = String::new();

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use kodo_config::cluster::{FenceKind, Password};
-use kodo_config::{Bundle, Cluster, Secret, Severity};
+use kodo_config::cluster::{FenceKind, Secret};
+use kodo_config::{Bundle, Cluster, FileKind, Severity};
 
 const PAIR: &str = include_str!("cases/pair.toml");
 
@@ -22,8 +22,8 @@ fn text(last: &str) -> String {
     nodes.iter().copied().map(fence).collect::<String>() + rest
 }
 
-fn load(secret: Secret, path: &str) -> Result<String, String> {
-    assert_eq!(secret, Secret::Password);
+fn load(secret: FileKind, path: &str) -> Result<String, String> {
+    assert_eq!(secret, FileKind::Password);
     Ok(path.trim_end_matches(".password").to_owned() + "\n")
 }
 
@@ -40,7 +40,7 @@ fn what_is_left_out_follows_from_the_kind() {
     assert_eq!((fence.kind, fence.port, fence.level), (FenceKind::Redfish, 443, 1));
     assert_eq!((fence.timeout, &fence.system), (Duration::from_secs(20), &None));
     assert_eq!(fence.address, "10.0.0.119".parse::<std::net::IpAddr>().unwrap());
-    assert_eq!(fence.password, Password("geheim".to_owned()));
+    assert_eq!(fence.password, Secret::from("geheim".to_owned()));
 }
 
 #[test]

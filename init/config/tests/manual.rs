@@ -1,13 +1,13 @@
 //! The complete cluster files in the manual.
 
-use kodo_config::{Cluster, Secret, Severity};
+use kodo_config::{Cluster, FileKind, Severity};
 
-fn secrets(secret: Secret, path: &str) -> Result<String, String> {
+fn secrets(secret: FileKind, path: &str) -> Result<String, String> {
     let digits = "5f1c9a7be2d04836a1f7c3905be86d2447ab10fe93c5d7286e0b4a19f3d8c762";
     match secret {
-        Secret::Key => Ok(digits.to_owned()),
-        Secret::Tokens => Ok(format!("admin {digits}\n")),
-        Secret::Sealed => Ok("a certificate".to_owned()),
+        FileKind::Key => Ok(digits.to_owned()),
+        FileKind::Tokens => Ok(format!("admin {digits}\n")),
+        FileKind::Sealed => Ok("a certificate".to_owned()),
         _ => Err(format!("{path} is not read")),
     }
 }

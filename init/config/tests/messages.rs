@@ -7,13 +7,13 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use kodo_config::report::{Style, render, summary};
-use kodo_config::{Cluster, Secret};
+use kodo_config::{Cluster, FileKind};
 
 fn home() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests")
 }
 
-fn no_secrets(_: Secret, _: &str) -> Result<String, String> {
+fn no_secrets(_: FileKind, _: &str) -> Result<String, String> {
     Err("No such file or directory (os error 2)".into())
 }
 
@@ -111,12 +111,17 @@ fn the_examples_pass_with_exactly_their_remarks() {
     example("three.toml", &[key, token, quorum, drills]);
     example("promotable.toml", &[key, token, quorum, drills]);
     let hangs = "if PID 1 hangs, two instances may be promoted for up to 5s";
-    example("postgresql.toml", &[key, token, quorum, drills, ("note", hangs)]);
+    let open = ("note", "hosts on the LAN can read and alter the replication of `postgresql`");
+    example("postgresql.toml", &[key, token, quorum, drills, open, ("note", hangs)]);
     example("voter.toml", &[key, token, quorum, drills]);
     example("mutual.toml", &[key, token, ping, drills]);
     example("witness.toml", &[key, key, token, witness, drills]);
-    example("database.toml", &[key, key, token, witness, drills]);
-    example("mariadb.toml", &[key, key, token, witness, drills]);
+    let fallback = (
+        "note",
+        "hosts on the LAN can read and alter the replication of `data` while the crossover is down",
+    );
+    example("database.toml", &[key, key, token, witness, drills, fallback]);
+    example("mariadb.toml", &[key, key, token, witness, drills, fallback]);
     let halves =
         ("note", "in a network partition, the side with more than half of the 4 votes serves");
     example("nplus1.toml", &[key, token, halves, drills]);
@@ -163,8 +168,8 @@ fn doubtful_secret_files_get_a_warning() {
                  password_file = \"bmc.password\"\n\n[[service]]";
     let text = include_str!("../../../image/examples/servers.toml").replace("[[service]]", fence);
     let secrets = |secret, _: &str| match secret {
-        Secret::Key => Ok(kodo_config::secrets::hex(b"kodo import, not a key. Replace.")),
-        Secret::Password => Ok("sesame \n".to_owned()),
+        FileKind::Key => Ok(kodo_config::secrets::hex(b"kodo import, not a key. Replace.")),
+        FileKind::Password => Ok("sesame \n".to_owned()),
         _ => Ok(String::new()),
     };
     let notes = Cluster::parse("servers.toml", &text, &secrets).unwrap().notes;

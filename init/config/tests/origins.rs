@@ -7,7 +7,7 @@ use kodo_config::cluster::{
     Bounds, Origin, ProbeKind, Recipe, Root, Seccomp, ServiceKind, Signal, User,
 };
 use kodo_config::start::{BYTES, Start};
-use kodo_config::{Cluster, Diagnostic, Secret};
+use kodo_config::{Cluster, Diagnostic, FileKind};
 
 const RECIPE: &str = "debian = [\"a1\", \"b1\"]\nkeep = [\"/k\"]\ncommand = \"/bin/a\"\narguments = [\"-x\"]\n\
     environment = { A = \"1\", B = \"1\" }\nwritable = [\"/run/a\"]\nuser = 33\nfiles_at = \"/site\"\n\
@@ -20,7 +20,7 @@ fn parse(service: &str, recipe: &str) -> Result<Cluster, Vec<Diagnostic>> {
     assert!(base.contains(name));
     let text = base.replace(name, &format!("{name}{service}\n"));
     let load = |secret, path: &str| match (secret, path) {
-        (Secret::Recipe, "./mine/recipe.toml") => Ok(recipe.to_owned()),
+        (FileKind::Recipe, "./mine/recipe.toml") => Ok(recipe.to_owned()),
         _ => Err("none".to_owned()),
     };
     Cluster::parse("origins.toml", &text, &load)
@@ -51,8 +51,7 @@ fn lists_add_to_the_recipe_and_words_replace_it() {
         (vec!["/k".to_owned(), "/l".into()], vec!["/run/a".to_owned(), "/tmp".into()])
     );
     assert_eq!((own.command.as_deref(), own.arguments), (Some("/bin/c"), Some(vec![])));
-    let environment =
-        [("A", "1"), ("B", "2")].map(|(name, value)| (name.to_owned(), value.to_owned()));
+    let environment = [("A", "1"), ("B", "2")].map(|(name, value)| (name.to_owned(), value.into()));
     assert_eq!(own.environment, BTreeMap::from(environment));
     assert_eq!(own.user, Some(User::Name("www".into())));
 }

@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use kodo_config::{Bundle, Cluster, Secret};
+use kodo_config::{Bundle, Cluster, FileKind};
 use kodo_engine::{Key, ResourceId};
 use kodo_node::config::Target;
 use kodo_node::io::ServiceId;
@@ -19,16 +19,18 @@ fn example() -> String {
     fs::read_to_string(path).unwrap()
 }
 
-fn load(secret: Secret, path: &str) -> Result<String, String> {
+fn load(secret: FileKind, path: &str) -> Result<String, String> {
     match (secret, path) {
-        (Secret::Key, keys) => Ok(keys.replace("old", OLD).replace("new", NEW).replace('+', "\n")),
-        (Secret::Tokens, _) => {
+        (FileKind::Key, keys) => {
+            Ok(keys.replace("old", OLD).replace("new", NEW).replace('+', "\n"))
+        }
+        (FileKind::Tokens, _) => {
             let of = |name| kodo_config::secrets::token_line(name, name);
             Ok(of("ada") + &of("bob"))
         }
-        (Secret::Witness, _) => Err("not found".into()),
-        (Secret::Password | Secret::Sealed, password) => Ok(format!("{password}\n")),
-        (Secret::Recipe, path) => {
+        (FileKind::Witness, _) => Err("not found".into()),
+        (FileKind::Password | FileKind::Sealed, password) => Ok(format!("{password}\n")),
+        (FileKind::Recipe, path) => {
             Ok(format!("debian = [\"a1\"]\ncommand = \"/bin/a\"\narguments = [\"{path}\"]\n"))
         }
     }

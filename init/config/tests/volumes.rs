@@ -101,7 +101,9 @@ fn the_secret_of_the_copies_follows_the_cluster_key() {
     let other = accepted(&with(key, &key.replace("00", "01")));
     let secrets = [accepted(DATA), other].map(|file| Replication::secret(&file.keys[0]));
     assert_ne!(secrets[0], secrets[1]);
-    assert!(secrets.iter().all(|secret| secret.len() == 32 && !key.contains(secret)));
+    assert!(
+        secrets.iter().all(|secret| secret.expose().len() == 32 && !key.contains(secret.expose()))
+    );
 }
 
 #[test]

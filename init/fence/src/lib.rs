@@ -19,8 +19,8 @@ mod redfish;
 mod switch;
 
 pub use error::Error;
+pub use kodo_settings::Secret;
 pub use kodo_settings::fence::{Device, Protocol};
-pub use kodo_settings::password::Password;
 
 pub use switch::{Bmc, Permission, Power};
 

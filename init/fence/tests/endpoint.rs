@@ -5,7 +5,7 @@ use std::sync::{Arc, Mutex};
 use std::thread;
 use std::time::Duration;
 
-use kodo_fence::{Device, Password, Protocol};
+use kodo_fence::{Device, Protocol, Secret};
 use kodo_tests_mock::{Request, Response};
 use rustls::pki_types::PrivateKeyDer;
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
@@ -75,7 +75,7 @@ impl Endpoint {
             protocol: Protocol::Redfish { system: None },
             address: self.address,
             user: "kodo".to_owned(),
-            password: Password("geheim".to_owned()),
+            password: Secret::from("geheim".to_owned()),
             level: 1,
             timeout: Duration::from_secs(10),
         }

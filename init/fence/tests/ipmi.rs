@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kodo_fence::{Bmc as _, Device, Error, Password, Power};
+use kodo_fence::{Bmc as _, Device, Error, Power, Secret};
 
 use super::simulator::{Machine, Simulator};
 
@@ -34,7 +34,7 @@ fn a_wrong_login_switches_nothing() {
     let simulator = Simulator::start(Machine::Obeys);
     let device = simulator.device();
     assert_eq!(device.status(), Ok(Power::On));
-    let password = Password("another one".to_owned());
+    let password = Secret::from("another one".to_owned());
     assert_eq!(Device { password, ..device.clone() }.off(), Err(Error::Login));
     let user = "nobody".to_owned();
     assert_eq!(Device { user, ..device.clone() }.off(), Err(Error::Login));

@@ -7,7 +7,7 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
-use kodo_fence::{Bmc as _, Device, Error, Password, Permission, Power, Protocol};
+use kodo_fence::{Bmc as _, Device, Error, Permission, Power, Protocol, Secret};
 
 /// Prints its port. The argument is the key Kg, or empty.
 const SERVER: &str = "
@@ -50,7 +50,7 @@ fn start(kg: &str) -> (Process, Device) {
         protocol: Protocol::Ipmi,
         address: (Ipv4Addr::LOCALHOST, port).into(),
         user: "kodo".to_owned(),
-        password: Password("secret".to_owned()),
+        password: Secret::from("secret".to_owned()),
         level: 1,
         timeout: Duration::from_secs(30),
     };
@@ -89,7 +89,7 @@ fn a_machine_is_powered_off_and_on() {
     assert_eq!((device.status(), device.permission()), (Ok(Power::On), Permission::Granted));
     assert_eq!((device.off(), device.status()), (Ok(()), Ok(Power::Off)));
     assert_eq!((device.on(), device.status()), (Ok(()), Ok(Power::On)));
-    let password = Password("another one".to_owned());
+    let password = Secret::from("another one".to_owned());
     assert_eq!(Device { password, ..device }.off(), Err(Error::Login));
 }
 

@@ -4,7 +4,7 @@ use std::io::{Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::Duration;
 
-use kodo_fence::{Bmc as _, Device, Error, Password, Permission, Power, Protocol};
+use kodo_fence::{Bmc as _, Device, Error, Permission, Power, Protocol, Secret};
 
 use super::endpoint::Endpoint;
 
@@ -35,7 +35,7 @@ fn one_of_several_systems_must_be_named() {
 #[test]
 fn a_wrong_password_is_tried_once() {
     let endpoint = Endpoint::start();
-    let password = Password("another one".to_owned());
+    let password = Secret::from("another one".to_owned());
     assert_eq!(Device { password, ..endpoint.device() }.off(), Err(Error::Login));
     assert!(endpoint.state.lock().unwrap().orders.is_empty());
 }

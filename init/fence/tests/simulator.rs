@@ -7,7 +7,7 @@ use std::net::{Ipv4Addr, SocketAddr, TcpListener, UdpSocket};
 use std::process::{Child, Command, Stdio};
 use std::time::Duration;
 
-use kodo_fence::{Bmc as _, Device, Password, Protocol};
+use kodo_fence::{Bmc as _, Device, Protocol, Secret};
 use tempfile::TempDir;
 
 pub(crate) const PASSWORD: &str = "geheim-und-lang";
@@ -91,7 +91,7 @@ impl Simulator {
             protocol: Protocol::Ipmi,
             address: self.address,
             user: "kodo".to_owned(),
-            password: Password(PASSWORD.to_owned()),
+            password: Secret::from(PASSWORD.to_owned()),
             level: 1,
             timeout: Duration::from_secs(20),
         }

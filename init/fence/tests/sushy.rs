@@ -6,7 +6,7 @@ use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
-use kodo_fence::{Bmc as _, Device, Password, Permission, Power, Protocol};
+use kodo_fence::{Bmc as _, Device, Permission, Power, Protocol, Secret};
 
 use super::pyghmi::Process;
 
@@ -42,7 +42,7 @@ fn a_machine_is_powered_on_and_off() {
         protocol: Protocol::Redfish { system: None },
         address,
         user: "kodo".to_owned(),
-        password: Password("secret".to_owned()),
+        password: Secret::from("secret".to_owned()),
         level: 1,
         // The first request is repeated until the emulator has started.
         timeout: Duration::from_secs(120),

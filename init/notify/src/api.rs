@@ -26,7 +26,7 @@ pub(crate) struct Api {
 
 impl Api {
     pub(crate) fn new(setup: &Setup) -> Api {
-        Api { port: setup.api_port, authorization: format!("Bearer {}", setup.token) }
+        Api { port: setup.api_port, authorization: format!("Bearer {}", setup.token.expose()) }
     }
 
     pub(crate) fn get<T: DeserializeOwned>(&self, path: &str) -> Option<T> {

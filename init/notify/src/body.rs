@@ -75,7 +75,7 @@ fn teams(alert: &Alert) -> Value {
 /// The body for PagerDuty's Events API v2.
 fn pager_duty(hook: &Webhook, alert: &Alert) -> Value {
     json!({
-        "routing_key": hook.token.as_ref().map(|token| &token.0),
+        "routing_key": hook.token.as_ref().map(kodo_settings::Secret::expose),
         "event_action": if alert.ended_ms.is_some() { "resolve" } else { "trigger" },
         "dedup_key": alert.problem(),
         "payload": {

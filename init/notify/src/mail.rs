@@ -134,7 +134,10 @@ fn connect(
         connection.starttls(tls, &hello)?;
     }
     if let Some((user, password)) = &mail.login {
-        connection.auth(DEFAULT_MECHANISMS, &Credentials::new(user.clone(), password.0.clone()))?;
+        connection.auth(
+            DEFAULT_MECHANISMS,
+            &Credentials::new(user.clone(), password.expose().to_owned()),
+        )?;
     }
     Ok(connection)
 }

@@ -34,16 +34,21 @@ fn post(hook: &Webhook, body: &str) -> io::Result<u16> {
     let host = server.strip_suffix(if hook.tls.is_some() { ":443" } else { ":80" });
     let token = hook.token.as_ref().filter(|_| hook.format != WebhookFormat::PagerDuty);
     // A URL must not have these characters, but the cluster file may.
-    let path =
-        hook.path.0.replace('"', "%22").replace('<', "%3C").replace('>', "%3E").replace('`', "%60");
+    let path = hook
+        .path
+        .expose()
+        .replace('"', "%22")
+        .replace('<', "%3C")
+        .replace('>', "%3E")
+        .replace('`', "%60");
     let mut request = Request::post(path)
         .header(header::HOST, host.unwrap_or(&server))
         .header(header::USER_AGENT, "kodo")
         .header(header::CONNECTION, "close")
         .header(header::CONTENT_TYPE, "application/json");
     if let Some(token) = token {
-        let scheme = if token.0.starts_with("Basic ") { "" } else { "Bearer " };
-        request = request.header(header::AUTHORIZATION, format!("{scheme}{}", token.0));
+        let scheme = if token.expose().starts_with("Basic ") { "" } else { "Bearer " };
+        request = request.header(header::AUTHORIZATION, format!("{scheme}{}", token.expose()));
     }
     let request = request.body(body.to_owned()).map_err(io::Error::other)?;
     let answer = http::within(limits::NETWORK_TIMEOUT, async {

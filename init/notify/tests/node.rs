@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::{Duration, SystemTime};
 
 use kodo_config::monitoring::Setup;
-use kodo_config::{Cluster, Secret};
+use kodo_config::{Cluster, FileKind};
 use kodo_processes::notify::{Delivery, FromNotify};
 use kodo_tests_mock::{self as mock, Response};
 use kodo_tests_receivers::{Site, until};
@@ -52,7 +52,7 @@ impl Node {
     /// Starts the node `name` of the nodes a, b and c, with these tables in the cluster file. The
     /// files that they name are in the site's directory.
     pub(crate) fn start(name: &str, site: &Site, tables: &str) -> Node {
-        let load = |_: Secret, path: &str| {
+        let load = |_: FileKind, path: &str| {
             std::fs::read_to_string(site.path().join(path)).map_err(|error| error.to_string())
         };
         let cluster = Cluster::parse("test.toml", &format!("{BASE}\n{tables}"), &load);

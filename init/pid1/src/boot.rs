@@ -113,7 +113,7 @@ fn boot(
         if processes.runs(Process::Balancer) {
             processes.send(Process::Balancer, &ToBalancer::Setup(balancers.clone()))?;
         }
-        processes.send_services(&plan.duties.services)
+        processes.send_services(&plan.duties)
     };
     set_up().map_err(|error| format!("a helper did not accept its setup: {error}"))?;
     let configured = clock::boottime();

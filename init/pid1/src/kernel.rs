@@ -25,7 +25,7 @@ const MOUNTS: [(&str, &str, &str, Guard); 9] = [
 const OPTIONAL: [&str; 2] = ["pstore", "efivarfs"];
 
 /// Settings below `/proc/sys`. Those that a kernel lacks are skipped.
-const SETTINGS: [(&str, &str); 25] = [
+const SETTINGS: [(&str, &str); 37] = [
     // Reset one second after a panic, and turn every serious error into a panic.
     ("kernel/panic", "1"),
     ("kernel/panic_on_oops", "1"),
@@ -46,6 +46,19 @@ const SETTINGS: [(&str, &str); 25] = [
     // Each helper has a session of its own, and `nice` has no effect between automatic groups.
     ("kernel/sched_autogroup_enabled", "0"),
     ("kernel/dmesg_restrict", "1"),
+    // These also hold for a service without a seccomp filter.
+    ("kernel/kptr_restrict", "2"),
+    ("kernel/yama/ptrace_scope", "1"),
+    ("kernel/perf_event_paranoid", "3"),
+    ("kernel/unprivileged_bpf_disabled", "1"),
+    ("net/core/bpf_jit_harden", "1"),
+    ("kernel/io_uring_disabled", "2"),
+    ("kernel/kexec_load_disabled", "1"),
+    ("dev/tty/ldisc_autoload", "0"),
+    ("fs/protected_hardlinks", "1"),
+    ("fs/protected_symlinks", "1"),
+    ("fs/protected_fifos", "2"),
+    ("fs/protected_regular", "2"),
     // In its own user namespace a service would have all capabilities, and so reach rarely tested
     // parts of the kernel.
     ("user/max_user_namespaces", "0"),

@@ -5,7 +5,8 @@ use core::net::IpAddr;
 use kodo_engine::Key;
 use serde::{Deserialize, Serialize};
 
-use crate::monitoring::{Hidden, Trust};
+use crate::Secret;
+use crate::monitoring::Trust;
 
 /// The TCP port on which nodes exchange their certificates.
 pub const PORT: u16 = 5583;
@@ -27,7 +28,7 @@ pub struct Account {
     /// Mail addresses of its owners.
     pub contact: Vec<String>,
     /// The id and the key of an external account binding. The key is in base64url, without padding.
-    pub binding: Option<(String, Hidden)>,
+    pub binding: Option<(String, Secret)>,
 }
 
 /// The certificate of one proxy.

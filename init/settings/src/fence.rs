@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::password::Password;
+use crate::Secret;
 
 /// A management controller that can switch a machine.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -18,7 +18,7 @@ pub struct Device {
     /// The name of its user.
     pub user: String,
     /// The password of that user.
-    pub password: Password,
+    pub password: Secret,
     /// Devices of one level are all needed. The next level is tried when one of them fails.
     pub level: u8,
     /// Time for an order, with its repetitions and until the status confirms it.

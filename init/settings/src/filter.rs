@@ -151,5 +151,5 @@ pub struct Replication {
     /// Its other nodes, each with its addresses: the best first.
     pub peers: Vec<(String, Vec<IpAddr>)>,
     /// One for each cluster key.
-    pub secrets: Vec<String>,
+    pub secrets: Vec<crate::Secret>,
 }

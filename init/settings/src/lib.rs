@@ -10,10 +10,12 @@ pub mod haproxy;
 pub mod image;
 pub mod monitoring;
 pub mod network;
-pub mod password;
+mod secret;
 pub mod service;
 pub mod time;
 pub mod volume;
+
+pub use self::secret::Secret;
 
 /// The ports from which a node opens connections. Its own listeners are below them.
 pub const LOCAL_PORTS: core::ops::RangeInclusive<u16> = 10_240..=u16::MAX;

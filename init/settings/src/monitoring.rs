@@ -4,6 +4,8 @@ use core::fmt;
 use core::net::IpAddr;
 
 use serde::{Deserialize, Serialize};
+
+use crate::Secret;
 use sha2::{Digest as _, Sha256};
 
 /// The checked settings, with their secrets. They enter the file's hash unless they are empty.
@@ -43,16 +45,6 @@ impl Monitoring {
     }
 }
 
-/// A secret from a file. Never shown.
-#[derive(Clone, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Hidden(pub String);
-
-impl fmt::Debug for Hidden {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("Hidden")
-    }
-}
-
 /// The first message to the notify process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Setup {
@@ -65,7 +57,7 @@ pub struct Setup {
     /// The port of the API on 127.0.0.1.
     pub api_port: u16,
     /// A token that may read there.
-    pub token: String,
+    pub token: Secret,
     /// How far NTP has set the clock back since the boot.
     pub clock_set_back: core::time::Duration,
     /// The settings.
@@ -113,7 +105,7 @@ pub struct Mail {
     /// Who may have certified it.
     pub trust: Trust,
     /// The user and the password. Only with TLS.
-    pub login: Option<(String, Hidden)>,
+    pub login: Option<(String, Secret)>,
     /// The sender's address.
     pub from: String,
     /// The recipients' addresses.
@@ -167,9 +159,9 @@ pub struct Webhook {
     /// Set for `https`.
     pub tls: Option<Trust>,
     /// The URL's path and query: printable ASCII without spaces.
-    pub path: Hidden,
+    pub path: Secret,
     /// A bearer token, of the same characters; or `Basic`, a space and the credentials.
-    pub token: Option<Hidden>,
+    pub token: Option<Secret>,
     /// The form of the body.
     pub format: WebhookFormat,
 }
@@ -199,7 +191,7 @@ pub struct Snmp {
     /// The agent's UDP port.
     pub port: u16,
     /// The community that may read by v1 and v2c.
-    pub community: Option<Hidden>,
+    pub community: Option<Secret>,
     /// `sysContact`.
     pub contact: String,
     /// `sysLocation`.
@@ -218,9 +210,9 @@ pub struct SnmpUser {
     /// How its messages are signed.
     pub authentication: Authentication,
     /// The password for that.
-    pub password: Hidden,
+    pub password: Secret,
     /// How they are encrypted, with the password for that.
-    pub privacy: Option<(Privacy, Hidden)>,
+    pub privacy: Option<(Privacy, Secret)>,
 }
 
 /// The hash that signs SNMPv3 messages.
@@ -264,9 +256,9 @@ pub struct Trap {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum TrapSecurity {
     /// With this community.
-    V1(Hidden),
+    V1(Secret),
     /// With this community.
-    V2c(Hidden),
+    V2c(Secret),
     /// As this user.
     V3(SnmpUser),
 }

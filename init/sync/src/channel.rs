@@ -4,11 +4,15 @@
 //! the caller's first, so a recorded connection cannot be replayed. Every message is its length
 //! (4 bytes, little-endian) and ChaCha20-Poly1305 over postcard. Its nonce is the direction and its
 //! number.
+//!
+//! From 0.5.0 on, the random bytes begin with `SEPARATE`. If both sides' do, the secret is extended by the
+//! server's port, so a connection cannot be diverted to another directory. Removing the mark changes the key.
 
 use std::io::{Error, ErrorKind, Read as _, Result, Write as _};
 use std::net::TcpStream;
 
 use kodo_sealed::cipher::Cipher;
+use kodo_settings::Secret;
 use ring::rand::{SecureRandom as _, SystemRandom};
 use serde::Serialize;
 use serde::de::DeserializeOwned;
@@ -17,6 +21,7 @@ use crate::limits;
 
 /// The name and version of the protocol.
 const HELLO: &[u8; 12] = b"kodo sync 1\n";
+const SEPARATE: &[u8; 4] = b"port";
 
 // DRBD's login is an HMAC by the same secret, over a challenge of at least 64 bytes that the other
 // side chooses. It can never be made to compute a key of this protocol, whose input is shorter.
@@ -56,22 +61,32 @@ impl Channel {
     /// Exchanges greetings, and derives a key from each secret. The caller must send the first
     /// message, which uses its first secret; the other side adopts the key that decrypts that
     /// message.
-    pub fn open(mut stream: TcpStream, side: Side, secrets: &[String]) -> Result<Channel> {
+    pub fn open(mut stream: TcpStream, side: Side, secrets: &[Secret]) -> Result<Channel> {
         stream.set_read_timeout(Some(limits::SILENCE))?;
         stream.set_write_timeout(Some(limits::SILENCE))?;
         stream.set_nodelay(true)?;
         let [mut own, mut theirs] = [[0; HELLO.len() + 16]; 2];
         SystemRandom::new().fill(&mut own).map_err(|_| Error::other("no random numbers"))?;
         own[..HELLO.len()].copy_from_slice(HELLO);
+        own[HELLO.len()..][..SEPARATE.len()].copy_from_slice(SEPARATE);
         stream.write_all(&own)?;
         stream.read_exact(&mut theirs)?;
         if !theirs.starts_with(HELLO) {
             return Err(invalid("it speaks another protocol"));
         }
         let both = if side == Side::Caller { [own, theirs] } else { [theirs, own] };
+        let server =
+            if side == Side::Caller { stream.peer_addr()? } else { stream.local_addr()? };
+        let suffix = if theirs[HELLO.len()..].starts_with(SEPARATE) {
+            format!(" {}", server.port())
+        } else {
+            String::new()
+        };
         let keys = secrets
             .iter()
-            .map(|secret| Cipher::new(secret.as_bytes(), both.as_flattened()))
+            .map(|secret| {
+                Cipher::new([secret.expose(), &suffix].concat().as_bytes(), both.as_flattened())
+            })
             .collect();
         Ok(Channel { stream, side, keys, sent: 0, received: 0 })
     }

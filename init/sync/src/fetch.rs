@@ -7,6 +7,7 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 use std::path::Path;
 use std::time::Duration;
 
+use kodo_settings::Secret;
 use ring::digest::{Context, SHA256};
 use rustix::fs::{CWD, RenameFlags, renameat_with};
 
@@ -22,7 +23,7 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    pub(crate) fn call(at: SocketAddr, within: Duration, secrets: &[String]) -> Result<Source> {
+    pub(crate) fn call(at: SocketAddr, within: Duration, secrets: &[Secret]) -> Result<Source> {
         let stream = TcpStream::connect_timeout(&at, within)?;
         let mut channel = Channel::open(stream, Side::Caller, secrets)?;
         channel.send(&Request::Head)?;

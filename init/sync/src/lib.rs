@@ -17,6 +17,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, thread};
 
+use kodo_settings::Secret;
 use ring::digest::{SHA256, digest};
 use serde::{Deserialize, Serialize};
 
@@ -74,7 +75,11 @@ impl Replica {
         let current = home.join(CURRENT);
         fs::create_dir_all(&current)?;
         let mut replica = Replica {
-            server: Server::start(listener, current.clone()),
+            server: Server::start(
+                listener,
+                current.clone(),
+                peers.iter().map(SocketAddr::ip).collect(),
+            ),
             current,
             room,
             peers,
@@ -93,7 +98,7 @@ impl Replica {
 
     /// Does one round, and returns the bytes of the version here. Nodes call by the first of the
     /// `secrets`, and accept each.
-    pub fn round(&mut self, round: Round, secrets: &[String]) -> Result<u64> {
+    pub fn round(&mut self, round: Round, secrets: &[Secret]) -> Result<u64> {
         self.version.secrets = secrets.to_vec();
         let done = match round {
             Round::Follow | Round::Take => self.copy(round),

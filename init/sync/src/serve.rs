@@ -1,11 +1,12 @@
 //! Offers this node's version to the others. No request changes anything here.
 
 use std::io::Result;
-use std::net::{TcpListener, TcpStream};
+use std::net::{IpAddr, TcpListener, TcpStream};
 use std::path::PathBuf;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 
+use kodo_settings::Secret;
 use serde::{Deserialize, Serialize};
 
 use crate::channel::{Channel, Side, invalid};
@@ -38,7 +39,7 @@ pub(crate) struct Head {
 pub(crate) struct Offer {
     pub(crate) head: Head,
     pub(crate) listing: Arc<Listing>,
-    pub(crate) secrets: Vec<String>,
+    pub(crate) secrets: Vec<Secret>,
 }
 
 pub(crate) struct Server {
@@ -47,12 +48,18 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Serves the files below `root` from now on.
-    pub(crate) fn start(listener: TcpListener, root: PathBuf) -> Arc<Server> {
+    /// Serves the files below `root` from now on. Hosts other than the `peers` get only a few connections:
+    /// a node with several addresses may call from another one.
+    pub(crate) fn start(listener: TcpListener, root: PathBuf, peers: Vec<IpAddr>) -> Arc<Server> {
         let server = Arc::new(Server { root, offer: Mutex::default() });
         let own = Arc::clone(&server);
         thread::spawn(move || {
-            let has_room = |_: &TcpStream| Arc::strong_count(&own) < limits::CONNECTIONS + 2;
+            let has_room = |stream: &TcpStream| {
+                let is_peer =
+                    stream.peer_addr().is_ok_and(|from| peers.contains(&from.ip().to_canonical()));
+                Arc::strong_count(&own)
+                    < 2 + if is_peer { limits::CONNECTIONS } else { limits::CONNECTIONS / 8 }
+            };
             for stream in listener.incoming().flatten().filter(has_room) {
                 let own = Arc::clone(&own);
                 // The caller reports what fails.

@@ -23,7 +23,7 @@ fn pair() -> (Replica, Replica, TempDir) {
 
 impl Replica {
     fn does(&mut self, round: Round) -> Result<u64> {
-        self.round(round, &["secret".to_owned()])
+        self.round(round, &["secret".into()])
     }
 
     fn write(&self, name: impl AsRef<Path>, content: impl AsRef<[u8]>) {
@@ -166,9 +166,9 @@ fn only_an_accepted_secret_gets_files() {
         let _ = (stranger.shutdown(Shutdown::Write), stranger.read_to_end(&mut answer));
         assert!(answer.len() <= hello.len());
     }
-    let new = ["new".to_owned()];
+    let new = ["new".into()];
     assert!(b.round(Round::Follow, &new).is_err());
-    a.round(Round::Own, &["secret", "new"].map(str::to_owned)).unwrap();
+    a.round(Round::Own, &["secret", "new"].map(Secret::from)).unwrap();
     b.round(Round::Follow, &new).unwrap();
     assert_eq!(b.read("page").as_deref(), Some("one"));
 }
@@ -183,5 +183,37 @@ fn no_path_leaves_the_directory() {
         *a.server.offer() = a.version.clone();
         let error = b.does(Round::Follow).unwrap_err().to_string();
         assert!(error.ends_with("not that of a directory") && !outside.exists(), "{name}: {error}");
+    }
+}
+
+/// A host in the path connects the caller to another port, with or without the marks of this release.
+#[test]
+fn diverted_connection_gets_no_files() {
+    let (mut a, mut b, _home) = pair();
+    a.write("page", "one");
+    a.rests();
+    let target = b.peers[0];
+    for change in [0, 1] {
+        let relay = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
+        b.peers = vec![relay.local_addr().unwrap()];
+        let pass = move |mut from: TcpStream, mut to: TcpStream| {
+            let mut hello = [0; 28];
+            from.read_exact(&mut hello)?;
+            hello[12] ^= change;
+            std::io::copy(&mut hello.chain(from), &mut to)?;
+            to.shutdown(Shutdown::Write)
+        };
+        thread::spawn(move || {
+            for caller in relay.incoming().flatten() {
+                let server = TcpStream::connect(target).unwrap();
+                for (from, to) in
+                    [(caller.try_clone().unwrap(), server.try_clone().unwrap()), (server, caller)]
+                {
+                    thread::spawn(move || pass(from, to));
+                }
+            }
+        });
+        assert!(b.does(Round::Follow).is_err());
+        assert_eq!(b.read("page"), None);
     }
 }

@@ -1,4 +1,4 @@
-//! bpf(2): maps, programs, and links that attach a program to a NIC.
+//! bpf(2): maps, programs, and links that attach a program to a NIC or a cgroup.
 //!
 //! Owns the system call and the layout of its arguments (`union bpf_attr`, Linux
 //! `include/uapi/linux/bpf.h`). If a request is shorter than the union, the kernel takes the rest
@@ -6,7 +6,7 @@
 
 pub(crate) mod code;
 
-use std::os::fd::{AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
+use std::os::fd::{AsFd, AsRawFd, BorrowedFd, FromRawFd, OwnedFd};
 
 use code::Instruction;
 
@@ -23,11 +23,17 @@ const LINK_CREATE: libc::c_int = 28;
 pub(crate) const HASH: u32 = 1;
 /// Keys are indexes from zero.
 pub(crate) const ARRAY: u32 = 2;
+/// Keys are a length in bits and a prefix. A lookup finds the longest one that matches.
+pub(crate) const PREFIXES: u32 = 11;
+/// `BPF_F_NO_PREALLOC`: only the entries that exist take memory.
+pub(crate) const GROWING: u32 = 1;
 /// `BPF_F_MMAPABLE`: the values of an array can be mapped into a process.
 pub(crate) const MAPPABLE: u32 = 1 << 10;
 
 /// `BPF_PROG_TYPE_SCHED_CLS`: a program for the frames of a NIC.
 const SCHED_CLS: u32 = 3;
+/// `BPF_PROG_TYPE_CGROUP_SOCK_ADDR`: a program for the system calls that pass a socket address.
+const SOCKET_ADDRESS: u32 = 18;
 /// The licence that the program declares to the kernel.
 const LICENSE: &core::ffi::CStr = c"MIT";
 /// Size of the buffer for the verifier's message.
@@ -72,12 +78,15 @@ struct Load {
     log_level: u32,
     log_len: u32,
     log: u64,
+    /// Kernel version, flags, name and NIC.
+    _unused: [u32; 7],
+    hook: u32,
 }
 
 #[repr(C)]
 struct Attach {
     program: u32,
-    nic: u32,
+    target: u32,
     hook: u32,
     flags: u32,
 }
@@ -121,7 +130,7 @@ fn number(descriptor: BorrowedFd<'_>) -> u32 {
 }
 
 fn address<T: ?Sized>(of: &T) -> u64 {
-    (&raw const *of).cast::<u8>().addr() as u64
+    (&raw const *of).cast::<u8>().expose_provenance() as u64
 }
 
 pub(crate) fn map(mut map: Map) -> Result<OwnedFd> {
@@ -136,7 +145,7 @@ pub(crate) fn update(map: BorrowedFd<'_>, key: &[u8], value: &[u8]) -> Result<()
 }
 
 /// Removes an entry from a map. A missing entry is not an error.
-pub(crate) fn remove(map: BorrowedFd<'_>, key: &[u8; 16]) -> Result<()> {
+pub(crate) fn remove(map: BorrowedFd<'_>, key: &[u8]) -> Result<()> {
     let mut remove = Update { map: number(map), key: address(key), ..Update::default() };
     match bpf(MAP_DELETE_ELEM, &mut remove) {
         Err(error) if error.raw_os_error() != Some(libc::ENOENT) => Err(error),
@@ -146,13 +155,14 @@ pub(crate) fn remove(map: BorrowedFd<'_>, key: &[u8; 16]) -> Result<()> {
 
 /// Loads a program: the kernel verifies and compiles it. The error text includes the verifier's
 /// message, if any.
-pub(crate) fn load(program: &[Instruction]) -> Result<OwnedFd> {
+fn load_as(kind: u32, hook: u32, program: &[Instruction]) -> Result<OwnedFd> {
     let mut complaint = vec![0u8; COMPLAINT];
     let mut load = Load {
-        kind: SCHED_CLS,
+        kind,
+        hook,
         instructions_len: u32::try_from(program.len()).unwrap_or(u32::MAX),
         instructions: address(program),
-        license: LICENSE.as_ptr().addr() as u64,
+        license: LICENSE.as_ptr().expose_provenance() as u64,
         ..Load::default()
     };
     let error = match bpf(PROG_LOAD, &mut load) {
@@ -163,16 +173,34 @@ pub(crate) fn load(program: &[Instruction]) -> Result<OwnedFd> {
     // The verifier refused it. Try again with a log, to get the reason.
     load.log_level = 1;
     load.log_len = u32::try_from(COMPLAINT).unwrap_or(0);
-    load.log = complaint.as_mut_ptr().addr() as u64;
+    load.log = complaint.as_mut_ptr().expose_provenance() as u64;
     let _ = bpf(PROG_LOAD, &mut load);
     let text = complaint.split(|byte| *byte == 0).next().unwrap_or_default();
     let text = String::from_utf8_lossy(text);
     Err(Error::other(format!("{error}: {text}")))
 }
 
+/// Loads a program for the frames of a NIC.
+pub(crate) fn load(program: &[Instruction]) -> Result<OwnedFd> {
+    load_as(SCHED_CLS, 0, program)
+}
+
+/// Runs a program at one system call (`enum bpf_attach_type`) of the sockets of a cgroup and its
+/// descendants, until the descriptor is closed.
+pub(crate) fn intercept(
+    cgroup: BorrowedFd<'_>,
+    hook: u32,
+    program: &[Instruction],
+) -> Result<OwnedFd> {
+    let program = load_as(SOCKET_ADDRESS, hook, program)?;
+    let mut attach =
+        Attach { program: number(program.as_fd()), target: number(cgroup), hook, flags: 0 };
+    bpf(LINK_CREATE, &mut attach).map(owned)
+}
+
 /// Attaches a program to a NIC. It stays until the descriptor is closed or the NIC disappears.
 pub(crate) fn attach(program: BorrowedFd<'_>, nic: u32, hook: Hook) -> Result<OwnedFd> {
-    let mut attach = Attach { program: number(program), nic, hook: hook as u32, flags: 0 };
+    let mut attach = Attach { program: number(program), target: nic, hook: hook as u32, flags: 0 };
     bpf(LINK_CREATE, &mut attach).map(owned)
 }
 

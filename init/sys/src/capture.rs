@@ -53,6 +53,8 @@ pub struct Wanted<'a> {
     pub links: &'a [u32],
     /// TCP from or to this port is left out.
     pub without_port: u16,
+    /// Packets to these addresses are left out.
+    pub without_hosts: Option<std::ops::RangeInclusive<std::net::Ipv4Addr>>,
     /// A program in classic BPF, or none.
     pub filter: &'a [(u16, u8, u8, u32)],
     /// The bytes to keep of each.
@@ -115,6 +117,7 @@ impl Ring {
             &mut filter::for_capture(
                 wanted.links,
                 wanted.without_port,
+                wanted.without_hosts.as_ref(),
                 own.collect(),
                 wanted.snap_length,
             ),

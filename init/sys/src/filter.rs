@@ -4,6 +4,9 @@
 //! has a socket of its own, so a flood of one kind displaces no other. The traffic of services
 //! never wakes PID 1.
 
+use std::net::Ipv4Addr;
+use std::ops::RangeInclusive;
+
 /// The frames that a packet socket receives. None is for a VLAN, or is a later IP fragment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Traffic {
@@ -55,6 +58,8 @@ const LD_B_IND: u16 = 0x50;
 const LD_H_IND: u16 = 0x48;
 const LDX_MSH: u16 = 0xb1;
 const JEQ: u16 = 0x15;
+const JGT: u16 = 0x25;
+const JGE: u16 = 0x35;
 const JSET: u16 = 0x45;
 const AND: u16 = 0x54;
 const RET: u16 = 0x06;
@@ -140,12 +145,13 @@ pub(crate) fn program(link: u32, traffic: Traffic) -> [Instruction; 33] {
     ]
 }
 
-/// Builds the filter of a packet capture. It drops packets of other links than `links`, and TCP
-/// from or to `without_port`. The user's program `own` decides on the rest; if it is empty, all are
+/// Builds the filter of a packet capture. It drops packets of other links than `links`, IPv4 to
+/// `without_hosts`, and TCP from or to `without_port`. The user's program `own` decides on the rest; if it is empty, all are
 /// accepted. At most `snap_length` bytes of a packet are kept.
 pub(crate) fn for_capture(
     links: &[u32],
     without_port: u16,
+    without_hosts: Option<&RangeInclusive<Ipv4Addr>>,
     own: Vec<Instruction>,
     snap_length: u32,
 ) -> Vec<Instruction> {
@@ -155,6 +161,16 @@ pub(crate) fn for_capture(
         all.push(jump(JEQ, *link, u8::try_from(links.len() - position).unwrap_or(0), 0));
     }
     all.push(op(RET, 0));
+    if let Some(hosts) = without_hosts {
+        all.extend([
+            op(LD_H_ABS, 12),
+            jump(JEQ, 0x0800, 0, 4),
+            op(LD_W_ABS, 14 + 16),
+            jump(JGE, hosts.start().to_bits(), 0, 2),
+            jump(JGT, hosts.end().to_bits(), 1, 0),
+            op(RET, 0),
+        ]);
+    }
     const PORTS: u8 = 12;
     const DROP: u8 = 16;
     const OWN: u8 = 17;

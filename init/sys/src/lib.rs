@@ -39,6 +39,7 @@ pub mod nflog;
 pub mod nftables;
 pub mod packet;
 pub mod poll;
+pub mod port_guard;
 pub mod process;
 pub mod processors;
 pub mod ready;

@@ -462,12 +462,20 @@ pub fn open_directory(path: &str) -> Result<OwnedFd> {
     open(path, OFlags::PATH | OFlags::DIRECTORY)
 }
 
-/// Takes over a descriptor that this process has inherited.
+/// Takes over a descriptor that this process has inherited. Fails the second time, and for one
+/// that this process has opened. A standard stream is duplicated.
 pub fn inherited(number: RawFd) -> Result<OwnedFd> {
+    static CLAIMING: std::sync::Mutex<()> = std::sync::Mutex::new(());
+    let _alone = CLAIMING.lock();
     // SAFETY: F_GETFD reads a flag of whatever is there.
-    crate::check(unsafe { libc::fcntl(number, libc::F_GETFD) })?;
-    // SAFETY: the descriptor is open, was placed there by our starter for us alone, and
-    // each helper calls this once, first thing in `main`.
+    if unsafe { libc::fcntl(number, libc::F_GETFD) } != 0 {
+        return Err(std::io::Error::from_raw_os_error(libc::EBADF));
+    }
+    if number <= libc::STDERR_FILENO {
+        // SAFETY: it is open, and nothing closes a standard stream.
+        return unsafe { BorrowedFd::borrow_raw(number) }.try_clone_to_owned();
+    }
+    // SAFETY: it is open without close-on-exec. Every descriptor that has an owner has that flag.
     let fd = unsafe { OwnedFd::from_raw_fd(number) };
     fcntl_setfd(&fd, FdFlags::CLOEXEC)?;
     Ok(fd)

@@ -36,14 +36,17 @@ pub struct Listener {
 }
 
 impl Listener {
-    /// Binds an abstract name. The program gets it as `@name`.
-    pub fn bind(name: &str) -> Result<Listener> {
+    /// Binds an abstract name that the kernel chooses, so that no other program can occupy it. The
+    /// program gets it as `@name`.
+    pub fn bind() -> Result<(Listener, String)> {
         let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
         let socket = rustix::net::socket_with(AddressFamily::UNIX, SocketType::DGRAM, flags, None)?;
         sockopt::set_socket_passcred(&socket, true)?;
-        let address = SocketAddrUnix::new_abstract_name(name.as_bytes())?;
-        rustix::net::bind(&socket, &address)?;
-        Ok(Listener { socket })
+        rustix::net::bind(&socket, &SocketAddrUnix::new_unnamed())?;
+        let address = SocketAddrUnix::try_from(rustix::net::getsockname(&socket)?)?;
+        let name =
+            String::from_utf8_lossy(address.abstract_name().unwrap_or_default()).into_owned();
+        Ok((Listener { socket }, name))
     }
 
     /// Reads one message. Returns whether the process `pid` has sent `READY=1`. Never waits.
@@ -78,8 +81,7 @@ mod tests {
 
     #[test]
     fn one_process_is_believed_and_one_word() {
-        let name = format!("kodo-test/{}", std::process::id());
-        let listener = Listener::bind(&name).unwrap();
+        let (listener, name) = Listener::bind().unwrap();
         let own = i32::try_from(std::process::id()).unwrap();
         let speaker = UnixDatagram::unbound().unwrap();
         let address = SocketAddr::from_abstract_name(&name).unwrap();

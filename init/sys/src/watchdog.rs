@@ -100,12 +100,11 @@ impl Watchdog {
     pub fn feed(&self) -> Result<()> {
         // The request takes no data, although its number declares an int. There is room for drivers
         // that write one.
-        self.get::<KEEP_ALIVE, i32>().map(drop)
+        self.set::<KEEP_ALIVE>(0)
     }
 
     fn get<const REQUEST: ioctl::Opcode, Value>(&self) -> Result<Value> {
-        // SAFETY: the requests of this file that get something write one value of that type at
-        // most.
+        // SAFETY: the requests of this file that get something write one whole value of that type.
         let getter = unsafe { Getter::<REQUEST, Value>::new() };
         // SAFETY: a Getter with a matching opcode and type is a sound ioctl.
         Ok(unsafe { ioctl::ioctl(&self.fd, getter) }?)

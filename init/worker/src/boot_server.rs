@@ -51,6 +51,7 @@ pub(crate) fn settings(cluster: &Cluster, node: &Node) -> Option<BootServer> {
         port: Some(BOOT_HTTP_PORT),
         names: known.into_iter().collect(),
         anonymous: cluster.nodes_without_lan_mac().map(|node| node.name.clone()).collect(),
+        only_range: true,
         any_machine: false,
         networks: Vec::new(),
         enrolled: cluster.enrolled,

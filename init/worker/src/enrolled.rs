@@ -3,7 +3,7 @@
 use std::os::fd::OwnedFd;
 use std::path::Path;
 
-use kodo_config::{Secret, secrets};
+use kodo_config::{FileKind, secrets};
 use kodo_sys::efi;
 use kodo_sys::mount::{Guard, mount};
 
@@ -11,11 +11,11 @@ use crate::helpers::Index;
 use crate::{Outcome, reader};
 
 /// The firmware variable of a secret, for the secrets that are stored there.
-fn variable(secret: Secret) -> Option<&'static str> {
+fn variable(secret: FileKind) -> Option<&'static str> {
     match secret {
-        Secret::Key => Some("KodoClusterKey"),
-        Secret::Witness => Some("KodoWitnessKey"),
-        Secret::Tokens | Secret::Password | Secret::Recipe | Secret::Sealed => None,
+        FileKind::Key => Some("KodoClusterKey"),
+        FileKind::Witness => Some("KodoWitnessKey"),
+        FileKind::Tokens | FileKind::Password | FileKind::Recipe | FileKind::Sealed => None,
     }
 }
 
@@ -32,7 +32,7 @@ fn reach() -> Result<(), String> {
     Ok(())
 }
 
-pub(crate) fn read(secret: Secret) -> Result<String, String> {
+pub(crate) fn read(secret: FileKind) -> Result<String, String> {
     let name = variable(secret).ok_or("this secret cannot be enrolled")?;
     reach()?;
     let kept = efi::read(name).map_err(|error| {
@@ -47,7 +47,7 @@ pub(crate) fn read(secret: Secret) -> Result<String, String> {
 pub(crate) fn keep(running: Option<OwnedFd>) -> Outcome {
     let running = reader::bundle(running.ok_or("the running cluster file was not attached")?)?;
     reach()?;
-    let secrets = [Secret::Key, Secret::Witness].into_iter();
+    let secrets = [FileKind::Key, FileKind::Witness].into_iter();
     for (secret, text) in secrets.zip(running.key_files()) {
         if let (Some(name), Some(text)) = (variable(secret), text) {
             efi::write(name, bare(text)?.as_bytes()).map_err(|error| format!("{name}: {error}"))?;

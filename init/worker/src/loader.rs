@@ -12,7 +12,7 @@ use kodo_channel::{Link, memory};
 use kodo_config::cluster::{self, Cluster, Mac, ServiceKind};
 use kodo_config::files::{self, Listing};
 use kodo_config::start::{self, Start};
-use kodo_config::{Bundle, Secret, secrets};
+use kodo_config::{Bundle, FileKind, secrets};
 use kodo_node::WITNESS_PORT;
 use kodo_processes::admin::Active;
 use kodo_processes::loader::{Boot, FromLoader};
@@ -62,8 +62,8 @@ pub(crate) fn run(mut pid1: Link) -> Outcome {
         name: cmdline::parameter("kodo.node"),
         serial_number: read_text(SERIAL_NUMBER).unwrap_or_default(),
         has_kodo_img: cmdline::parameter(PARAMETER).is_some(),
-        key: read(Secret::Key, "key"),
-        witness: read(Secret::Witness, "witness"),
+        key: read(FileKind::Key, "key"),
+        witness: read(FileKind::Witness, "witness"),
     };
     std::env::set_current_dir(DIRECTORY)?;
     spawn::jail(Access::Read)?;
@@ -141,13 +141,13 @@ fn read_text(path: &str) -> Result<String, String> {
 /// Reads the cluster file and its secrets. They were checked when the image was built.
 fn read_cluster(machine: &Machine) -> Result<(Bundle, Cluster), String> {
     let file = read_text(jailed(CLUSTER_FILE))?;
-    let load = |secret: Secret, path: &str| match secret {
-        Secret::Key => machine.key.clone(),
-        Secret::Witness => machine.witness.clone(),
-        Secret::Tokens | Secret::Password | Secret::Recipe => {
+    let load = |secret: FileKind, path: &str| match secret {
+        FileKind::Key => machine.key.clone(),
+        FileKind::Witness => machine.witness.clone(),
+        FileKind::Tokens | FileKind::Password | FileKind::Recipe => {
             read_text(&secrets::carried(secret, path))
         }
-        Secret::Sealed => {
+        FileKind::Sealed => {
             unseal(path, &secrets::inline_key(&file).map_or_else(|| machine.key.clone(), Ok)?)
         }
     };
@@ -157,7 +157,7 @@ fn read_cluster(machine: &Machine) -> Result<(Bundle, Cluster), String> {
 /// Reads and decrypts a sealed secret of the image, with the cluster keys in the text `key_file`.
 fn unseal(path: &str, key_file: &str) -> Result<String, String> {
     let sealed =
-        fs::read(secrets::carried(Secret::Sealed, path)).map_err(|error| error.to_string())?;
+        fs::read(secrets::carried(FileKind::Sealed, path)).map_err(|error| error.to_string())?;
     kodo_sealed::open_secret(&secrets::parse_keys(key_file)?, sealed)
         .ok_or_else(|| "it is sealed with another cluster key than this machine has".to_owned())
 }

@@ -6,6 +6,7 @@
 
 pub(crate) mod admin;
 mod network;
+mod ports;
 pub(crate) mod proxy;
 mod volumes;
 
@@ -111,6 +112,7 @@ pub(crate) fn duties(
         gateway: network::gateway_vips(cluster, config),
         vips: network::vips(cluster, node, config),
         services: setups.collect::<Result<_, _>>()?,
+        restrictions: ports::restrictions(cluster),
         admin: admin::admin(cluster, position),
         settings: crate::settings(cluster, node).map_err(|error| error.to_string())?,
         probe: ProbeConfig { services: services.map(|known| known.map(target)).collect() },
@@ -156,6 +158,7 @@ fn service(
         identity: Identity::alone(id),
         filter: Some(COMMON_FILTER.to_owned()),
         low_port: service.has_low_port(),
+        ports: ports::grant(cluster, service),
         open_files: service.open_files.unwrap_or_else(|| Sizes::of_this_machine().open_files()),
         node: node.name.clone(),
         bounds: service.bounds,
@@ -240,7 +243,7 @@ fn rooted(
             directory: format!("/srv/{}", service.name),
             writable: root.writable.clone(),
             writable_size: root.layout.writable_size,
-            environment: launch.environment,
+            environment: launch.environment.into_iter().map(Into::into).collect(),
             watches_certificates: service.proxies_of.is_none(),
             stays_near_nic: service.proxies_of.is_some()
                 && cluster.proxies_of(service).all(|proxy| proxy.threads.is_none()),
@@ -381,5 +384,27 @@ mod tests {
             error.contains("service pages") && error.contains("build the image anew"),
             "{error}"
         );
+    }
+
+    #[test]
+    fn volume_without_lan_fallback_knows_no_address_on_the_lan() {
+        for allowed in [true, false] {
+            let text = include_str!("../../../image/examples/database.toml")
+                .replace("\nmount =", &format!("\nlan_fallback = {allowed}\nmount ="));
+            let cluster = Cluster::parse("", &text, &|_, _| Err("none".into())).unwrap();
+            assert_eq!(
+                cluster.notes.iter().any(|note| note.message.contains("read and alter")),
+                allowed
+            );
+            let starts = Starts::from([(
+                "postgresql".to_owned(),
+                Start { entrypoint: vec!["/a".into()], ..Start::default() },
+            )]);
+            let plan = plan(&cluster, 0, &cluster.node("node1").unwrap(), &starts).unwrap();
+            let store = &plan.volumes[0].as_ref().unwrap().store;
+            assert!(
+                matches!(store, StoreSetup::Mirrored(mirror) if mirror.fallback.is_some() == allowed)
+            );
+        }
     }
 }

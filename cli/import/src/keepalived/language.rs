@@ -32,6 +32,8 @@ pub(super) struct Source {
     pub(super) missing: Vec<(Place, String)>,
     /// The files that this one includes.
     pub(super) parts: BTreeSet<String>,
+    /// The `include` lines so far, and the files that they have matched.
+    includes: usize,
 }
 
 impl Source {
@@ -53,11 +55,11 @@ impl Source {
         let mut joins = false;
         for (index, line) in text.lines().enumerate() {
             let place = Place::new(name, index + 1);
-            if self.lines.len() >= LINES_MAX {
+            if self.lines.len().max(self.includes / 2) >= LINES_MAX {
                 return Err(Fault::new(
                     &place,
                     format!("more than {LINES_MAX} lines with all included files"),
-                    "pass the files of one machine",
+                    "pass the files of one machine, and check that they do not include each other",
                 ));
             }
             // A backslash continues only a definition, and never a comment.
@@ -96,6 +98,7 @@ impl Source {
                 continue;
             }
             let mut found = included(name, wanted, files);
+            self.includes += 1 + found.len();
             found.retain(|(path, _)| !above.contains(path));
             if found.is_empty() || above.len() > INCLUDES_MAX {
                 self.missing.push((place, shorten(wanted)));

@@ -1,6 +1,6 @@
 //! Runs the checker on parts of a draft, and removes with a note what it refuses.
 
-use kodo_config::{Cluster, Diagnostic, Secret, Severity};
+use kodo_config::{Cluster, Diagnostic, FileKind, Severity};
 
 use super::super::draft::{Draft, Group, Place, Table, Words};
 use super::super::time::Time;
@@ -20,7 +20,7 @@ pub(super) fn validate(draft: &Draft, network: &Network) -> Result<(), String> {
 pub(super) fn first_error(text: &str) -> Option<Diagnostic> {
     // The operator writes the password files later.
     let load = |secret, name: &str| match secret {
-        Secret::Password => Ok("placeholder".to_owned()),
+        FileKind::Password => Ok("placeholder".to_owned()),
         _ => Err(format!("{name} is not read")),
     };
     let items = Cluster::parse("cluster.toml", text, &load).err()?;

@@ -19,7 +19,7 @@ mod scripts;
 mod sites;
 mod storage;
 
-use kodo_config::{Cluster, Secret};
+use kodo_config::{Cluster, FileKind};
 use kodo_import::{Imported, Known, Source, import};
 
 /// Files written in a test.
@@ -34,8 +34,8 @@ fn sources(files: Files<'_>) -> Vec<Source> {
 }
 
 /// Provides the password files that the operator creates, and no other file.
-fn passwords(secret: Secret, name: &str) -> Result<String, String> {
-    (secret == Secret::Password).then(|| "secret".to_owned()).ok_or(format!("{name} is not read"))
+fn passwords(secret: FileKind, name: &str) -> Result<String, String> {
+    (secret == FileKind::Password).then(|| "secret".to_owned()).ok_or(format!("{name} is not read"))
 }
 
 /// The result of an import, and the cluster that the checker reads from it.

@@ -6,17 +6,17 @@ use axum::extract::FromRequestParts;
 use axum::http::request::Parts;
 use axum::http::{Method, header};
 use kodo_api::ErrorCode;
-use kodo_settings::admin::TokenRole;
+use kodo_settings::admin::{TlsMode, TokenRole};
 use sha2::{Digest as _, Sha256};
 use tokio::time::sleep;
 
-use crate::app::App;
+use crate::app::{App, lock};
 use crate::events::Nuisance;
-use crate::http::auth;
 use crate::http::gate::Peer;
 use crate::http::reply::Failure;
 use crate::http::serve::Transport;
-use crate::{AdminConfig, Name, Token, limits};
+use crate::http::{auth, content_length, members};
+use crate::{Name, Token, limits};
 
 /// A person or program with a valid token. A viewer passes only with `GET`, so no route can forget
 /// to check the role. The token is checked before the body is read.
@@ -54,7 +54,7 @@ impl FromRequestParts<Arc<App>> for Member {
     type Rejection = Failure;
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Member, Failure> {
-        identify(app, parts, &members(&app.config())).await.map(|_| Member)
+        admit_member(app, parts, &[]).await.map(|()| Member)
     }
 }
 
@@ -63,18 +63,33 @@ impl FromRequestParts<Arc<App>> for OperatorOrMember {
 
     async fn from_request_parts(parts: &mut Parts, app: &Arc<App>) -> Result<Self, Failure> {
         let config = app.config();
-        let tokens = [&config.tokens[..], &members(&config)].concat();
-        identify(app, parts, &tokens).await.map(|_| OperatorOrMember)
+        // The route is open to plain HTTP only for the nodes.
+        let is_exposed =
+            config.tls == TlsMode::Required && parts.extensions.get() == Some(&Transport::Plain);
+        admit_member(app, parts, if is_exposed { &[] } else { &config.tokens })
+            .await
+            .map(|()| OperatorOrMember)
     }
 }
 
-fn members(config: &AdminConfig) -> Vec<Token> {
-    let token = |secret| Token {
+/// Admits another node, or the holder of one of the `tokens`.
+async fn admit_member(app: &App, parts: &Parts, tokens: &[Token]) -> Result<(), Failure> {
+    let (config, reads) = (app.config(), parts.method == Method::GET);
+    let is_small =
+        reads || content_length(&parts.headers).is_some_and(|length| length <= limits::MEMBER_BODY);
+    if is_small && members::is_signed(&config, parts) {
+        parts.extensions.get().into_iter().for_each(Peer::is_operator);
+        return Ok(());
+    }
+    // The fixed token of older releases has crossed the LAN. What it can read is sealed, or no secret.
+    let is_needed = reads
+        || !config.others.nodes.iter().all(|(name, _)| lock(&app.reports).signs_requests(name));
+    let fixed = config.others.tokens.iter().filter(|_| is_small && is_needed).map(|secret| Token {
         name: Name::new(),
-        sha256: Sha256::digest(secret).into(),
+        sha256: Sha256::digest(secret.expose()).into(),
         role: TokenRole::Operator,
-    };
-    config.others.tokens.iter().map(token).collect()
+    });
+    identify(app, parts, &Vec::from_iter(fixed.chain(tokens.iter().cloned()))).await.map(drop)
 }
 
 /// The token of a request, if it is one of these and its role allows the method.

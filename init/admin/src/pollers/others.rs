@@ -1,19 +1,17 @@
 //! Polls the other nodes for their active configuration, and fetches updates that this node missed.
 //!
-//! A node proves that it belongs to the cluster with a token derived from the cluster key. Updates
-//! are sealed: this child passes them on unread, and PID 1 alone decides on them.
+//! Updates are sealed: this child passes them on unread, and PID 1 alone decides on them.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use kodo_api::{self as api, Active, FileRefused, PeerReport, ServiceRoot};
-use kodo_http::{Bytes, Method, Request, header};
 use kodo_processes::admin::ToNode;
-use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
 
 use crate::app::App;
+use crate::http::members::request;
 use crate::{AdminConfig, Name, limits};
 
 /// For each other node that answers: this node's active configuration when it asked, and the other
@@ -75,9 +73,7 @@ pub(crate) async fn listen(app: Arc<App>) {
     let config = app.config();
     let AdminConfig { others, port, .. } = &*config;
     let (node, heard) = (&app.node, &app.heard);
-    let Some(token) = others.tokens.first() else {
-        return;
-    };
+
     let mut refused = None;
     loop {
         let fresh = heard.all().is_empty();
@@ -85,7 +81,7 @@ pub(crate) async fn listen(app: Arc<App>) {
             let ask = async |path, limit, bytes| {
                 for address in addresses {
                     let address = SocketAddr::new(*address, *port);
-                    let answer = timeout(limit, request(address, path, token, None, bytes));
+                    let answer = timeout(limit, request(&app, address, path, None, bytes));
                     if let Ok(Some(answer)) = answer.await {
                         return Some(answer);
                     }
@@ -94,7 +90,10 @@ pub(crate) async fn listen(app: Arc<App>) {
             };
             let active = async || {
                 let answer = ask(api::ACTIVE, limits::OTHER_TIMEOUT, limits::ACTIVE).await?;
-                serde_json::from_slice::<PeerReport>(&answer).ok()
+                // Any host on the LAN can have sent it.
+                serde_json::from_slice::<PeerReport>(&answer)
+                    .ok()
+                    .filter(|report| is_release(&report.release))
             };
             let missed = |PeerReport { active: theirs, .. }: &PeerReport| {
                 let ours = &node.told().active;
@@ -142,20 +141,7 @@ async fn hand_over(app: &App, from: &Name, update: &[u8]) -> Option<FileRefused>
     }
 }
 
-/// Sends a GET, or a POST of `body`. Returns the body of an answer with status 200.
-pub(crate) async fn request(
-    address: SocketAddr,
-    path: &str,
-    token: &str,
-    body: Option<Bytes>,
-    bytes: usize,
-) -> Option<Bytes> {
-    let stream = TcpStream::connect(address).await.ok()?;
-    let request = Request::builder()
-        .method(if body.is_some() { Method::POST } else { Method::GET })
-        .uri(path)
-        .header(header::HOST, address.to_string())
-        .header(header::AUTHORIZATION, format!("Bearer {token}"))
-        .body(body.unwrap_or_default());
-    kodo_http::send(stream, request.ok()?, bytes).await.ok()?.content().map(Bytes::from)
+/// Whether a text can be the name of a release.
+fn is_release(text: &str) -> bool {
+    text.len() <= 64 && text.bytes().all(|byte| byte.is_ascii_graphic() || byte == b' ')
 }

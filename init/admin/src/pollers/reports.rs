@@ -1,6 +1,6 @@
 //! Reports between the nodes' APIs: events, members' states, load and the time of day.
 //!
-//! The nodes' token crosses the network in clear text, so it must open nothing. A report is sealed
+//! Requests between nodes cross the network in clear text, so they must open nothing. A report is sealed
 //! with a key that is derived from the cluster key, as the answer to one random request.
 
 use std::collections::BTreeMap;
@@ -16,9 +16,9 @@ use tokio::time::{sleep, timeout};
 
 use crate::app::{App, lock, now_ms, uptime_ms};
 use crate::http::access::Member;
+use crate::http::members;
 use crate::http::reply::Failure;
 use crate::node::NoAnswer;
-use crate::pollers::others;
 use crate::pollers::proxies::{self, Used};
 use crate::routes::Shared;
 use crate::routes::observe::Parameters;
@@ -65,6 +65,7 @@ struct Newest {
     ahead: i64,
     used: Used,
     problems: Vec<api::Problem>,
+    signs_requests: bool,
 }
 
 impl Newest {
@@ -78,6 +79,11 @@ impl Newest {
 pub(crate) struct Reports(BTreeMap<String, Newest>);
 
 impl Reports {
+    /// Whether a node is known to run 0.5.0 or later.
+    pub(crate) fn signs_requests(&self, node: &str) -> bool {
+        self.0.get(node).is_some_and(|newest| newest.signs_requests)
+    }
+
     pub(crate) fn all(&self) -> impl Iterator<Item = (String, NodeReport)> {
         self.0.iter().map(|(name, Newest { state, arrived, .. })| {
             (
@@ -194,10 +200,6 @@ pub(crate) async fn answer(
 /// Polls one other node for ever.
 pub(crate) async fn poll(app: Arc<App>, (name, addresses): (Name, Vec<IpAddr>)) {
     let config = app.config();
-    let Some(token) = config.others.tokens.first().filter(|_| !config.others.keys.is_empty())
-    else {
-        return;
-    };
     let pause = limits::REPORT * u32::try_from(config.nodes.len().div_ceil(4)).unwrap_or(1).max(1);
     let (mut boot, mut after, mut fastest) = (String::new(), 0, u64::MAX);
     for address in addresses.iter().cycle() {
@@ -210,7 +212,7 @@ pub(crate) async fn poll(app: Arc<App>, (name, addresses): (Name, Vec<IpAddr>)) 
             let (address, asked) = (SocketAddr::new(*address, config.port), uptime_ms());
             let answer = timeout(
                 limits::FILE_TIMEOUT,
-                others::request(address, &path, token, None, limits::REPORT_BYTES),
+                members::request(&app, address, &path, None, limits::REPORT_BYTES),
             )
             .await;
             let (arrived, time_ms) = (uptime_ms(), now_ms());
@@ -220,6 +222,7 @@ pub(crate) async fn poll(app: Arc<App>, (name, addresses): (Name, Vec<IpAddr>)) 
                 .and_then(|answer| open_report(&config.others.keys, request, answer.into()));
             let report = json.and_then(|json| serde_json::from_str::<Report>(&json).ok());
             let Some(mut report) = report.filter(|report| report.own.node == *name) else { break };
+            let signs_requests = report.all_problems.is_some();
             // The answer was made just before it arrived: the time before that is the peer's work.
             let booted_ms = time_ms.saturating_sub(report.uptime_ms);
             let mut journal = lock(&app.journal);
@@ -243,9 +246,10 @@ pub(crate) async fn poll(app: Arc<App>, (name, addresses): (Name, Vec<IpAddr>)) 
             }
             let Report { state, used, all_problems, problems, .. } = report;
             let problems = all_problems.unwrap_or_else(|| state.old_problems(problems));
-            lock(&app.reports)
-                .0
-                .insert(name.to_string(), Newest { state, arrived, ahead, used, problems });
+            lock(&app.reports).0.insert(
+                name.to_string(),
+                Newest { state, arrived, ahead, used, problems, signs_requests },
+            );
         }
     }
 }

@@ -6,11 +6,9 @@ use axum::extract::DefaultBodyLimit;
 use axum::response::Response;
 use axum::routing::{get, post};
 use axum::{Extension, Router};
-use kodo_api::{self as api, Capture, ConnectionKind, ErrorCode, EventKind, NetTest, Selection};
+use kodo_api::{self as api, Capture, ConnectionKind, ErrorCode, NetTest, Selection};
 use kodo_config::cluster::Network;
 use kodo_config::filter::protocol_number;
-use kodo_engine::surface::Level;
-use kodo_node::fact::Class;
 use kodo_processes::Process;
 use kodo_processes::admin::ToNode;
 use kodo_processes::streams::{CaptureTask, ConnectionsTask, RunTask};
@@ -39,9 +37,7 @@ pub(crate) fn routes() -> Router<Arc<App>> {
 
 /// Writes an operator's command to the node's log, with the name of the operator's token.
 async fn log_command(Reader { app, token, .. }: &Reader, command: String) {
-    let mut text = format!("operator {}: {command}", token.name).replace(char::is_control, " ");
-    text.truncate(text.floor_char_boundary(kodo_node::limits::LOG_TEXT));
-    app.node.note(Class::new(Level::Info, EventKind::Command, ""), text.trim_end()).await;
+    app.log_command(&token.name, &command).await;
 }
 
 /// Handles a request for a packet capture, and streams it as pcapng. Requires TLS. Without named
@@ -88,7 +84,13 @@ async fn capture(
         }
     });
     log_command(&reader, format!("capture on {} {}", names(&links), request.expression)).await;
-    let task = CaptureTask { request, links, api_port: reader.app.config().port };
+    let config = reader.app.config();
+    let task = CaptureTask {
+        request,
+        links,
+        api_port: config.port,
+        boot_range: config.boot_range.clone(),
+    };
     reader.answer(Process::Capture, &task, "application/x-pcapng").await
 }
 

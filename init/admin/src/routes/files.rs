@@ -12,9 +12,9 @@ use kodo_api::{self as api, ErrorCode, Install};
 use kodo_processes::admin::ToNode;
 use tokio::time::{sleep, timeout};
 
+use crate::http::members;
 use crate::http::reply::{Failure, Json};
 use crate::limits;
-use crate::pollers::others;
 use crate::routes::{App, Operator, OperatorOrMember, Sealed};
 
 pub(crate) fn routes() -> Router<Arc<App>> {
@@ -47,19 +47,17 @@ async fn exchange(
 pub(crate) async fn fetch_missing(app: Arc<App>) {
     let config = app.config();
     let others = &config.others;
-    let Some(token) = others.tokens.first() else {
-        return;
-    };
+
     loop {
         for address in others.nodes.iter().flat_map(|(_, addresses)| addresses) {
-            fetch_from(&app, SocketAddr::new(*address, config.port), token).await;
+            fetch_from(&app, SocketAddr::new(*address, config.port)).await;
         }
         sleep(limits::FIRST_LOOK).await;
     }
 }
 
 /// Passes messages back and forth until nothing is missing, or one side fails.
-async fn fetch_from(app: &App, peer: SocketAddr, token: &str) -> Option<()> {
+async fn fetch_from(app: &App, peer: SocketAddr) -> Option<()> {
     let is_missing = || {
         let told = app.node.told();
         let applied = told.active.as_ref().and_then(|active| active.applied.as_ref());
@@ -69,7 +67,7 @@ async fn fetch_from(app: &App, peer: SocketAddr, token: &str) -> Option<()> {
     let mut content = Bytes::new();
     while is_missing() {
         let wanted = app.node.transfer(ToNode::Transfer, &content).await.ok()?.ok()?;
-        let answer = others::request(peer, api::FILES, token, Some(wanted), limits::FILE);
+        let answer = members::request(app, peer, api::FILES, Some(wanted), limits::FILE);
         content = timeout(limits::UPDATE_TIMEOUT, answer).await.ok()??;
     }
     Some(())

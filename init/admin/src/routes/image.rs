@@ -35,7 +35,7 @@ struct Place {
 
 async fn part(
     State(app): State<Arc<App>>,
-    _: Operator,
+    Operator(operator): Operator,
     place: Result<Query<Place>, QueryRejection>,
     Sealed(part): Sealed,
 ) -> Answer<()> {
@@ -46,14 +46,19 @@ async fn part(
             "POST /v1/image?at=0, then the following parts: `kodo update` does it",
         ));
     };
+    if at == 0 {
+        app.log_command(&operator, "upload an image").await;
+    }
     ask(&app, ImageStep::Part(at), Some(&part)).await
 }
 
-async fn start(State(app): State<Arc<App>>, _: Operator) -> Answer<()> {
+async fn start(State(app): State<Arc<App>>, Operator(operator): Operator) -> Answer<()> {
+    app.log_command(&operator, "boot the uploaded image").await;
     ask(&app, ImageStep::Start, None).await
 }
 
-async fn clear(State(app): State<Arc<App>>, _: Operator) -> Answer<()> {
+async fn clear(State(app): State<Arc<App>>, Operator(operator): Operator) -> Answer<()> {
+    app.log_command(&operator, "clear the report of a rollback").await;
     ask(&app, ImageStep::Clear, None).await
 }
 

@@ -22,9 +22,8 @@ use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
 use kodo_api::{self as api, ErrorCode, Order};
 use kodo_config::cluster::Endpoint;
-use kodo_engine::surface::{Command, Level, Refusal};
+use kodo_engine::surface::{Command, Refusal};
 use kodo_engine::{GroupId, NodeId};
-use kodo_node::fact::Class;
 use kodo_node::io::{Refused, Reply, Request as Ask};
 use kodo_settings::admin::TlsMode;
 use serde::Deserialize;
@@ -35,6 +34,7 @@ pub(crate) use crate::app::App;
 pub(crate) use crate::http::access::{Member, Operator, OperatorOrMember};
 use crate::http::reply::{Failure, Json};
 use crate::http::serve::Transport;
+use crate::http::{content_length, members};
 use crate::node::NoAnswer;
 use crate::{Name, limits};
 use kodo_processes::admin::ToNode;
@@ -53,8 +53,7 @@ impl App {
                 let command = Command::Mark(self.real_server(&server, on)?.mark(), on);
                 // The engine and its log know only the mark.
                 let verb = if on { "drain" } else { "enable" };
-                let text = format!("operator {operator}: {verb} the real server {server}");
-                self.node.note(Class::new(Level::Info, api::EventKind::Command, ""), &text).await;
+                self.log_command(&operator, &format!("{verb} the real server {server}")).await;
                 command
             }
             Order::TakeoverAnyway => Command::TakeoverAnyway,
@@ -100,8 +99,7 @@ impl App {
             let text = format!("no proxy {proxy:?} has `acme` on this node");
             return Err(Failure::new(ErrorCode::NotFound, text, "`kodo certificate` lists them"));
         }
-        let text = format!("operator {operator}: renew the certificate of {proxy}");
-        self.node.note(Class::new(Level::Info, api::EventKind::Command, ""), &text).await;
+        self.log_command(operator, &format!("renew the certificate of {proxy}")).await;
         let Json(()) = done(
             self.node.have_done(|token| ToNode::Renew { token, proxy }, None).await?,
             "see `kodo log --warnings`",
@@ -249,10 +247,8 @@ pub(crate) fn router(app: Arc<App>) -> Router {
 /// Applies to every answer: a time limit, no caching, and no guessing of the content type.
 async fn frame(State(app): Shared, request: Request, next: Next) -> Response {
     let is_plain = request.extensions().get() == Some(&Transport::Plain);
-    if is_plain
-        && app.config().tls == TlsMode::Required
-        && !BETWEEN_NODES.contains(&request.uri().path())
-    {
+    let is_for_nodes = BETWEEN_NODES.contains(&request.uri().path());
+    if is_plain && app.config().tls == TlsMode::Required && !is_for_nodes {
         let hint = "give `kodo` --ca tls/authority.crt or KODO_CA; other clients use https://";
         return Failure::new(ErrorCode::Forbidden, "this node requires TLS", hint).into_response();
     }
@@ -264,8 +260,7 @@ async fn frame(State(app): Shared, request: Request, next: Next) -> Response {
         )
     };
     // Only a route that has checked the token reads a large body.
-    let length = request.headers().get(header::CONTENT_LENGTH);
-    let length = length.and_then(|value| value.to_str().ok()?.parse().ok()).unwrap_or(0);
+    let length = content_length(request.headers()).unwrap_or(0);
     let limit = limits::REQUEST_TIMEOUT + api::extra_time(request.uri().path(), length);
     let answer = timeout(limit, next.run(request)).await;
     let headers = [
@@ -278,7 +273,9 @@ async fn frame(State(app): Shared, request: Request, next: Next) -> Response {
              base-uri 'none'; form-action 'none'; frame-ancestors 'none'",
         ),
     ];
-    (headers, answer.unwrap_or_else(|_| late().into_response())).into_response()
+    let challenge =
+        is_for_nodes.then(|| [(members::CHALLENGE, members::challenge(&app.config(), 0))]);
+    (headers, challenge, answer.unwrap_or_else(|_| late().into_response())).into_response()
 }
 
 async fn status(State(app): Shared, _: Operator) -> Answer<api::Status> {
@@ -383,7 +380,8 @@ async fn file(
     }))
 }
 
-async fn enrol(State(app): Shared, _: Operator) -> Answer<()> {
+async fn enrol(State(app): Shared, Operator(operator): Operator) -> Answer<()> {
+    app.log_command(&operator, "store the keys in the firmware").await;
     let hint = "without enrolled keys, this machine must boot from its own disk or USB drive, or from files that contain the keys";
     done(app.node.have_done(ToNode::Enrol, None).await?, hint)
 }
@@ -427,8 +425,27 @@ impl FromRequest<Arc<App>> for Sealed {
     type Rejection = Failure;
 
     async fn from_request(request: Request, app: &Arc<App>) -> Result<Sealed, Failure> {
-        let read = Bytes::from_request(request, app).await.map(Sealed);
-        read.map_err(|rejection| unread(&rejection, limits::FILE))
+        let length = content_length(request.headers()).unwrap_or(limits::FILE).min(limits::FILE);
+        let room = Arc::clone(&app.body_room)
+            .acquire_many_owned(u32::try_from(length).unwrap_or(u32::MAX))
+            .await
+            .map_err(|_| NoAnswer::Busy)?;
+        let bytes = Bytes::from_request(request, app)
+            .await
+            .map_err(|rejection| unread(&rejection, limits::FILE))?;
+        Ok(Sealed(Bytes::from_owner(Counted { bytes, _room: room })))
+    }
+}
+
+/// Bytes that count against [`limits::BODIES`] until they are dropped.
+struct Counted {
+    bytes: Bytes,
+    _room: tokio::sync::OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for Counted {
+    fn as_ref(&self) -> &[u8] {
+        &self.bytes
     }
 }
 

@@ -25,6 +25,7 @@ impl Bench {
         let directory = tempfile::tempdir().unwrap();
         let mac = "02:00:00:00:00:07".to_owned();
         let mut config = BootServer {
+            only_range: false,
             directory: directory.path().to_owned(),
             address: SERVER,
             length: 24,
@@ -264,4 +265,12 @@ fn ipxe_gets_a_url_only_if_it_can_use_it() {
         );
         assert_eq!(file(&bench.broadcast(&request).unwrap()), expected);
     }
+}
+
+#[test]
+fn node_sends_files_only_to_its_range() {
+    let bench = Bench::new(|config| config.only_range = true);
+    let served = [199, 200, 201, 202]
+        .map(|host| bench.dhcp.config.refusal([192, 168, 0, host].into()).is_none());
+    assert_eq!(served, [false, true, true, false]);
 }

@@ -6,7 +6,7 @@ use kodo_sealed::bundle::Bundle;
 
 use crate::cluster::Cluster;
 use crate::diagnostic::Diagnostic;
-use crate::shared::secrets::{Loader, Secret};
+use crate::shared::secrets::{FileKind, Loader};
 
 impl Cluster {
     /// Reads a cluster file and the files that it names.
@@ -20,13 +20,13 @@ impl Cluster {
     ) -> Result<(Bundle, Cluster), Vec<Diagnostic>> {
         let [key, witness, tokens] = [const { core::cell::RefCell::new(None) }; 3];
         let others = core::cell::RefCell::new(BTreeMap::new());
-        let gathering = |secret: Secret, path: &str| {
+        let gathering = |secret: FileKind, path: &str| {
             let content = load(secret, path)?;
             let place = match secret {
-                Secret::Key => &key,
-                Secret::Witness => &witness,
-                Secret::Tokens => &tokens,
-                Secret::Recipe | Secret::Password | Secret::Sealed => {
+                FileKind::Key => &key,
+                FileKind::Witness => &witness,
+                FileKind::Tokens => &tokens,
+                FileKind::Recipe | FileKind::Password | FileKind::Sealed => {
                     let text = content.clone();
                     others.borrow_mut().insert(path.to_owned(), text);
                     return Ok(content);
@@ -52,12 +52,12 @@ impl Cluster {
     /// # Errors
     /// As [`Cluster::parse`].
     pub fn of_bundle(bundle: &Bundle, file: &str) -> Result<Cluster, Vec<Diagnostic>> {
-        let load = |secret: Secret, path: &str| {
+        let load = |secret: FileKind, path: &str| {
             let content = match secret {
-                Secret::Key => &bundle.key,
-                Secret::Witness => &bundle.witness,
-                Secret::Tokens => &bundle.tokens,
-                Secret::Recipe | Secret::Password | Secret::Sealed => {
+                FileKind::Key => &bundle.key,
+                FileKind::Witness => &bundle.witness,
+                FileKind::Tokens => &bundle.tokens,
+                FileKind::Recipe | FileKind::Password | FileKind::Sealed => {
                     &bundle.others.get(path).cloned()
                 }
             };

@@ -161,6 +161,7 @@ fn compare(list: &mut List, old: &Cluster, new: &Cluster) {
         orders: _,
         paths: _,
         notes: _,
+        secret_files: _,
     } = new;
     let both = [old, new];
     general::changes::compare_identity(list, both);

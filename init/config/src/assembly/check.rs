@@ -96,6 +96,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
     let names: Vec<_> = groups.places.into_iter().map(|of| of.name).collect();
     let vips = (0..resources.vips.len()).map(|at| resources.name(Member::Vip(at)).span());
     let vips: Vec<_> = vips.collect();
+    let places = super::exposure::Places::of(&resources);
     let (witness, witness_key) =
         witness.map_or((None, None), |witness| (witness.value, witness.key));
     let mut cluster = Cluster {
@@ -138,6 +139,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
         orders: plain(constraints.orders),
         paths: paths?,
         notes: Vec::new(),
+        secret_files: Vec::new(),
     };
     cluster.resizing = resizing.and_then(|word| resize::read(sink, &word, &cluster));
     cluster.balancers = balancer::read(sink, file.balancers, &cluster);
@@ -165,6 +167,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
     }
     if !sink.failed() {
         vip::warn_of_unserved_vips(sink, &cluster, &vips);
+        super::exposure::validate(sink, &cluster, &places);
         filter::read(sink, file.filter, file.nat, implied, &mut cluster);
         if let Some(at) = cluster.gateway().filter(|at| cluster.groups[*at].clones.is_some()) {
             sink.error(&names[at], "NAT and filtered forwarding need one active node")

@@ -4,12 +4,16 @@ mod bundle;
 mod changes;
 mod check;
 mod clash;
+mod exposure;
 mod implied;
 pub(crate) mod lower;
 pub(crate) mod read;
 mod resize;
 
-use crate::cluster::Cluster;
+use core::cell::RefCell;
+use std::collections::BTreeMap;
+
+use crate::cluster::{Cluster, SecretFile};
 use crate::diagnostic::{Diagnostic, Severity, Sink};
 use crate::shared::secrets::Loader;
 use crate::shared::text::TEXT_MAX;
@@ -25,6 +29,14 @@ impl Cluster {
     /// an accepted file, the remaining messages are [`Cluster::notes`].
     pub fn parse(file: &str, text: &str, load: Loader<'_>) -> Result<Self, Vec<Diagnostic>> {
         let mut sink = Sink::new(file, text);
+        let secret_files = RefCell::new(BTreeMap::new());
+        let load = &|kind, path: &str| {
+            let content = load(kind, path)?;
+            secret_files
+                .borrow_mut()
+                .insert(path.to_owned(), SecretFile::new(kind, path, &content));
+            Ok(content)
+        };
         let cluster = if text.len() > TEXT_MAX {
             sink.error(0..0, "this is too large to be a cluster file");
             None
@@ -34,6 +46,7 @@ impl Cluster {
         match cluster {
             Some(mut cluster) if !sink.failed() => {
                 cluster.notes = sink.finish();
+                cluster.secret_files = secret_files.take().into_values().flatten().collect();
                 Ok(cluster)
             }
             _ => {

@@ -223,7 +223,7 @@ fn schema(sink: &mut Sink<'_>, root: &mut Table<'_>) {
 mod tests {
     use super::vocabulary;
     use crate::cluster::Cluster;
-    use crate::shared::secrets::Secret;
+    use crate::shared::secrets::FileKind;
 
     const MANUAL: &str = include_str!("../../../../docs/cluster-file.md");
 
@@ -262,7 +262,7 @@ mod tests {
         let secret = |secret, _: &str| {
             let digits = "0123456789abcdef".repeat(4);
             Ok(match secret {
-                Secret::Tokens => format!("anna {digits}\n"),
+                FileKind::Tokens => format!("anna {digits}\n"),
                 _ => digits,
             })
         };

@@ -3,8 +3,8 @@
 use core::fmt;
 use core::ops::Range;
 
+use kodo_settings::Secret;
 use kodo_settings::admin::TlsMode;
-use kodo_settings::password::Password;
 use serde::Serialize;
 
 /// The API's TLS.
@@ -15,7 +15,7 @@ pub struct Tls {
     /// The directory of the certificates, relative to the cluster file.
     pub directory: String,
     /// For each node, its chain and its private key as PEM, if the file exists.
-    pub certificates: Vec<Option<Password>>,
+    pub certificates: Vec<Option<Secret>>,
     pub(crate) place: Range<usize>,
 }
 

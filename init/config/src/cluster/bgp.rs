@@ -4,7 +4,7 @@ use core::fmt;
 use core::net::{IpAddr, Ipv4Addr};
 use core::time::Duration;
 
-use kodo_settings::monitoring::Hidden;
+use kodo_settings::Secret;
 use serde::{Deserialize, Serialize};
 
 use super::Cluster;
@@ -73,7 +73,7 @@ pub struct Peer {
     /// Its AS number.
     pub asn: u32,
     /// The key for TCP MD5.
-    pub password: Option<Hidden>,
+    pub password: Option<Secret>,
     /// The other settings.
     pub session: Session,
 }

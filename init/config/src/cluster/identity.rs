@@ -127,11 +127,14 @@ impl Cluster {
         for volume in self.volumes.iter().filter(|volume| !volume.durable.is_empty()) {
             hash.add("durable", &(&volume.name, &volume.durable));
         }
+        for volume in self.volumes.iter().filter(|volume| !volume.lan_fallback) {
+            hash.add("no LAN fallback", &volume.name);
+        }
         service::hash_newer_settings(&self.services, &mut hash);
         proxy::hash_newer_settings(&self.proxies, &mut hash);
         let tls = self.admin.iter().map(|admin| &admin.tls).find(|tls| tls.mode != TlsMode::Off);
         let tls = tls.map(|tls| {
-            let certificates = tls.certificates.iter().flatten().map(|certificate| &certificate.0);
+            let certificates = tls.certificates.iter().flatten();
             encoded(&(tls.mode, certificates.collect::<Vec<_>>()))
         });
         for (label, settings) in [

@@ -14,6 +14,7 @@ mod port;
 pub(crate) mod proxy;
 mod quorum;
 mod root;
+mod secrets;
 pub(crate) mod service;
 pub(crate) mod timing;
 mod vip;
@@ -29,12 +30,12 @@ use serde::Serialize;
 use crate::diagnostic::Diagnostic;
 
 pub use kodo_engine::config::{Affinity, Failback, HealthRule, OnStopFailure, Quarantine};
+pub use kodo_settings::Secret;
 pub use kodo_settings::admin::{TlsMode, TokenRole};
 pub use kodo_settings::balancer::{
     Balancer, Balancing, Check, CheckKind, Endpoint, Forward, Protocol, RealServer,
 };
 pub use kodo_settings::network::{Cidr, Mac, NicId, PciAddress};
-pub use kodo_settings::password::Password;
 pub use kodo_settings::service::{Bounds, Job, ProbeKind, Signal};
 pub use kodo_settings::volume::{FileSystem, Partition};
 
@@ -49,6 +50,7 @@ pub use self::port::{Bond, BondMode, Nic, NicRole, Route, Transport, Tuning};
 pub use self::proxy::{Backend, Failover, Proxy, ProxyRoute};
 pub use self::quorum::{EvenSplit, SplitBrain, Witness};
 pub use self::root::{Agent, Layout, Origin, Provider, Root, Seccomp, User};
+pub use self::secrets::{FileKind, SecretFile};
 pub use self::service::{Probe, Recipe, Service, ServiceKind};
 pub use self::timing::{Profile, Timing, Watchdog, Written};
 pub use self::vip::Vip;
@@ -62,6 +64,9 @@ pub struct Cluster {
     /// The keys accepted on heartbeats, one or two. The first one signs. Never shown.
     #[serde(skip)]
     pub keys: Vec<Key>,
+    /// The files with secrets that it names.
+    #[serde(skip)]
+    pub secret_files: Vec<SecretFile>,
     /// The timings of the protocol.
     pub timing: Timing,
     /// Which nodes decide when the nodes do not hear each other.

@@ -3,8 +3,8 @@
 use core::net::IpAddr;
 use core::time::Duration;
 
+use kodo_settings::Secret;
 use kodo_settings::fence::{self, Device};
-use kodo_settings::password::Password;
 use serde::Serialize;
 
 use super::identity::Hash;
@@ -51,7 +51,7 @@ pub struct Fence {
     pub user: String,
     /// The password of that user. Never shown.
     #[serde(skip)]
-    pub password: Password,
+    pub password: Secret,
     /// The id of the system, for a Redfish controller with several.
     pub system: Option<String>,
     /// Controllers of one level are all needed. The next level is tried when one of them fails.
@@ -165,7 +165,8 @@ pub(super) fn hash_newer_settings(nodes: &[Node], hash: &mut Hash) {
     }
     for node in nodes.iter().filter(|node| !node.fences.is_empty()) {
         // A password can be guessed, but not by this hash: the random keys are in it too.
-        let passwords: Vec<&str> = node.fences.iter().map(|fence| &*fence.password.0).collect();
+        let passwords: Vec<&str> =
+            node.fences.iter().map(|fence| fence.password.expose()).collect();
         hash.add("fences", &(&node.name, &node.fences, passwords));
     }
 }

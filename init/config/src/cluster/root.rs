@@ -1,6 +1,7 @@
 //! The root directory of a service that has an origin.
 
 use core::fmt;
+use kodo_settings::Secret;
 use std::collections::BTreeMap;
 
 use serde::Serialize;
@@ -33,7 +34,7 @@ pub struct Root {
     /// Its arguments, without the zeroth one.
     pub arguments: Option<Vec<String>>,
     /// Its environment, beside the variables that every service gets.
-    pub environment: BTreeMap<String, String>,
+    pub environment: BTreeMap<String, Secret>,
     /// Its working directory.
     pub directory: Option<String>,
     /// The directories to which it may write: in memory, empty at each start.
@@ -122,7 +123,7 @@ pub struct Agent {
     /// The name of its program in that directory.
     pub kind: String,
     /// Its parameters. An OCF agent gets them as `OCF_RESKEY_` variables.
-    pub parameters: BTreeMap<String, String>,
+    pub parameters: BTreeMap<String, Secret>,
 }
 
 /// The kinds of agents, written as in `provider:type`. No provider of OCF agents has the name of

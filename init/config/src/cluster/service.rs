@@ -59,6 +59,9 @@ pub struct Service {
     /// Whether its standard output is a log of requests, for the syslog servers.
     #[serde(skip)]
     pub request_log: bool,
+    /// Whether its ports answer only on the loopback interface.
+    #[serde(skip)]
+    pub private: bool,
     /// With a built-in recipe: the same service by the [`Edition::Hashed`] of that recipe.
     #[serde(skip)]
     pub(crate) hashed: Option<Box<Service>>,
@@ -78,6 +81,11 @@ impl Service {
     /// All ports on which it listens.
     pub fn ports(&self) -> impl Iterator<Item = u16> {
         self.other_ports.iter().copied().chain([self.port]).filter(|port| *port != 0)
+    }
+
+    /// The ports that other hosts can reach.
+    pub fn public_ports(&self) -> impl Iterator<Item = u16> {
+        self.ports().filter(|_| !self.private)
     }
 
     /// The layout of its root, unless that is the default.
@@ -153,7 +161,8 @@ impl Service {
             // The running service does not depend on it.
             root.check_arguments = None;
         }
-        let limits = (self.open_files, self.has_low_port());
+        let limits =
+            (self.open_files, self.has_low_port(), self.private.then_some(&self.other_ports));
         digest(&(
             kind,
             self.layout(),
@@ -225,6 +234,9 @@ pub enum Recipe {
 
 /// Adds the settings that are left out of the serialized Service, if the file sets them.
 pub(super) fn hash_newer_settings(services: &[Service], hash: &mut Hash) {
+    for service in services.iter().filter(|service| service.private) {
+        hash.add("private", &service.name);
+    }
     for service in
         services.iter().filter(|service| service.restart_for_files || service.request_log)
     {

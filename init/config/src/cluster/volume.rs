@@ -16,6 +16,8 @@ pub struct Volume {
     pub mount: String,
     /// Directories whose writes are synchronous, as the services see them.
     pub durable: Vec<String>,
+    /// Whether it is mirrored over the LAN while the crossover is down.
+    pub lan_fallback: bool,
     /// Where its data is.
     pub store: Store,
     /// The time for a mount, and for an unmount.

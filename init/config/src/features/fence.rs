@@ -3,7 +3,7 @@
 use core::net::IpAddr;
 use core::time::Duration;
 
-use kodo_settings::password::Password;
+use kodo_settings::Secret;
 use kodo_settings::time::Show;
 use serde::Deserialize;
 use toml::Spanned;
@@ -14,7 +14,7 @@ use crate::shared::changes::time;
 use crate::shared::check::{at_least, port, take};
 use crate::shared::entry::Entry;
 use crate::shared::password;
-use crate::shared::secrets::{Loader, Secret};
+use crate::shared::secrets::{FileKind, Loader};
 use crate::shared::value::{self, Choice, Parsed, Text};
 
 /// `[[node.fence]]`
@@ -24,7 +24,7 @@ pub(crate) struct Table {
     pub(crate) address: Text<IpAddr>,
     pub(crate) port: Option<Spanned<u16>>,
     pub(crate) user: Spanned<String>,
-    pub(crate) password: Option<Text<Password>>,
+    pub(crate) password: Option<Text<Secret>>,
     pub(crate) password_file: Option<Spanned<String>>,
     pub(crate) system: Option<Spanned<String>>,
     pub(crate) level: Option<Spanned<u8>>,
@@ -123,7 +123,7 @@ fn read_one(sink: &mut Sink<'_>, table: Entry<Table>, load: Loader<'_>) -> Optio
     }
     let password = password?;
     let longest = if kind == FenceKind::Ipmi { IPMI_PASSWORD } else { TEXT };
-    if password.get_ref().0.len() > longest {
+    if password.get_ref().expose().len() > longest {
         sink.error(&password, format!("this password has more than {longest} bytes"))
             .help("set a shorter password for the BMC's user");
     }
@@ -155,9 +155,9 @@ fn is_host(sink: &mut Sink<'_>, address: &Spanned<IpAddr>) -> bool {
 fn secret(
     sink: &mut Sink<'_>,
     table: &core::ops::Range<usize>,
-    given: (Option<value::Text<Password>>, Option<Spanned<String>>),
+    given: (Option<value::Text<Secret>>, Option<Spanned<String>>),
     load: Loader<'_>,
-) -> Option<Spanned<Password>> {
+) -> Option<Spanned<Secret>> {
     match given {
         (Some(inline), Some(file)) => {
             sink.error(&file, "the password is given twice")
@@ -183,12 +183,12 @@ fn secret(
             }
         }
         (None, Some(file)) => {
-            let read = load(Secret::Password, file.get_ref())
+            let read = load(FileKind::Password, file.get_ref())
                 .map_err(|why| format!("it cannot be read: {why}"))
                 .and_then(|text| password::read(&text));
             match read {
                 Ok(password) => {
-                    if password.0.trim() != password.0 {
+                    if password.expose().trim() != password.expose() {
                         sink.warning(&file, "the password begins or ends with a space")
                             .because("the whole line is sent to the BMC, including such spaces")
                             .help(

@@ -15,7 +15,9 @@ const BYTES: RangeInclusive<u64> = 4096..=1 << 30;
 const SECONDS: RangeInclusive<u64> = 1..=32_767;
 
 /// Each name, how many numbers its value has, and their range.
-pub(crate) const KNOWN: [(&str, usize, RangeInclusive<u64>); 19] = [
+pub(crate) const KNOWN: [(&str, usize, RangeInclusive<u64>); 21] = [
+    ("fs.protected_regular", 1, 0..=2),
+    ("kernel.io_uring_disabled", 1, 0..=2),
     // Heartbeats on a LAN may wait in this queue too.
     ("net.core.netdev_max_backlog", 1, 1000..=8192),
     ("net.core.somaxconn", 1, 128..=1 << 24),

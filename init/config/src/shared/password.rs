@@ -5,9 +5,9 @@
 
 use super::value::{Parse, ParseError};
 
-pub(crate) use kodo_settings::password::Password;
+pub(crate) use kodo_settings::Secret;
 
-impl Parse for Password {
+impl Parse for Secret {
     const WHAT: &'static str = "a password in quotes";
 
     fn parse(text: &str) -> Result<Self, ParseError> {
@@ -27,7 +27,7 @@ impl Parse for Password {
 }
 
 /// Reads the text of a password file. Blank lines around the password are ignored.
-pub(crate) fn read(text: &str) -> Result<Password, String> {
+pub(crate) fn read(text: &str) -> Result<Secret, String> {
     let mut lines = text.split(['\r', '\n']).filter(|line| !line.trim().is_empty());
     // A password may consist of spaces.
     let line = lines.next().unwrap_or(text.trim_end_matches(['\r', '\n']));
@@ -36,7 +36,7 @@ pub(crate) fn read(text: &str) -> Result<Password, String> {
         line if line.contains(char::is_control) || lines.next().is_some() => {
             Err("it has several lines or control characters".into())
         }
-        line => Ok(Password(line.into())),
+        line => Ok(line.into()),
     }
 }
 
@@ -46,12 +46,12 @@ mod tests {
 
     #[test]
     fn a_password_is_one_line_of_anything() {
-        assert_eq!(read("a #b \n").unwrap().0, "a #b ");
-        assert_eq!(read("geheim\r\n").unwrap().0, "geheim");
-        assert_eq!(read("\ngeheim\n \n\n").unwrap().0, "geheim");
+        assert_eq!(read("a #b \n").unwrap().expose(), "a #b ");
+        assert_eq!(read("geheim\r\n").unwrap().expose(), "geheim");
+        assert_eq!(read("\ngeheim\n \n\n").unwrap().expose(), "geheim");
         for bad in ["", "\n", "a\nb\n", "\0"] {
             assert!(read(bad).is_err(), "{bad:?}");
         }
-        assert_eq!(format!("{:?}", read("geheim").unwrap()), "Password(secret)");
+        assert_eq!(format!("{:?}", read("geheim").unwrap()), "Secret");
     }
 }

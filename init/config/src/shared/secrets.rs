@@ -15,6 +15,7 @@ use sha2::{Digest, Sha256};
 
 use super::text;
 use super::value::{Hex256, Name, Parse};
+pub use crate::cluster::FileKind;
 use crate::cluster::Token;
 
 pub use kodo_sealed::cipher::hex;
@@ -22,35 +23,18 @@ pub use kodo_sealed::cipher::hex;
 /// Begins the line of a key file that has the witness's id.
 const ID: &str = "id ";
 
-/// The kind of a file that the cluster file names.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Secret {
-    /// The cluster's `key_file`.
-    Key,
-    /// The witness's `key_file`.
-    Witness,
-    /// The `tokens_file`.
-    Tokens,
-    /// The `password_file` of a BMC.
-    Password,
-    /// Another secret, such as a private key. Images have it sealed with the cluster key.
-    Sealed,
-    /// A recipe. It is no secret, but is read in the same way.
-    Recipe,
-}
-
-/// Returns the text of such a file, or why it cannot be read. The path is the one in the cluster
+/// Returns the text of a file that the cluster file names, or why it cannot be read. The path is the one in the cluster
 /// file.
-pub type Loader<'a> = &'a dyn Fn(Secret, &str) -> Result<String, String>;
+pub type Loader<'a> = &'a dyn Fn(FileKind, &str) -> Result<String, String>;
 
 /// A loader for files relative to the directory of the cluster file. It decodes them, so a
 /// byte-order mark never becomes part of a secret.
-pub fn beside(cluster_file: &Path) -> impl Fn(Secret, &str) -> Result<String, String> {
+pub fn beside(cluster_file: &Path) -> impl Fn(FileKind, &str) -> Result<String, String> {
     let directory = cluster_file.parent().map(Path::to_path_buf).unwrap_or_default();
     move |_, path| text::read(&directory.join(path))
 }
 
-/// A loader's answer for a [`Secret::Sealed`] that it does not read on purpose. That is not an error.
+/// A loader's answer for a [`FileKind::Sealed`] that it does not read on purpose. That is not an error.
 pub(crate) const LEFT_OUT: &str = "it was left out";
 
 /// Placeholder content that a loader can return instead of reading the secret file at `path`.
@@ -58,28 +42,36 @@ pub(crate) const LEFT_OUT: &str = "it was left out";
 ///
 /// # Errors
 /// For the kinds of files that have no placeholder. The parser then skips their checks.
-pub fn stand_in(secret: Secret, path: &str) -> Result<String, String> {
+pub fn stand_in(secret: FileKind, path: &str) -> Result<String, String> {
     let digits = hex(&sha256(path));
     match secret {
-        Secret::Key | Secret::Witness => Ok(digits),
-        Secret::Tokens => Ok(format!("left-out {digits}")),
-        Secret::Password => Ok(digits[..16].to_owned()),
-        Secret::Sealed | Secret::Recipe => Err(LEFT_OUT.to_owned()),
+        FileKind::Key | FileKind::Witness => Ok(digits),
+        FileKind::Tokens => Ok(format!("left-out {digits}")),
+        FileKind::Password => Ok(digits[..16].to_owned()),
+        FileKind::Sealed | FileKind::Recipe => Err(LEFT_OUT.to_owned()),
     }
 }
 
 /// The file name under which an image stores, in `/etc/kodo`, the secret that the cluster file
 /// refers to as `path`.
 #[must_use]
-pub fn carried(secret: Secret, path: &str) -> String {
+pub fn carried(secret: FileKind, path: &str) -> String {
     let digest = &hex(&sha256(path))[..16];
     match secret {
-        Secret::Key => "key".to_owned(),
-        Secret::Witness => "witness".to_owned(),
-        Secret::Tokens => "tokens".to_owned(),
-        Secret::Password | Secret::Sealed => format!("password-{digest}"),
-        Secret::Recipe => format!("recipe-{digest}.toml"),
+        FileKind::Key => "key".to_owned(),
+        FileKind::Witness => "witness".to_owned(),
+        FileKind::Tokens => "tokens".to_owned(),
+        FileKind::Password | FileKind::Sealed => format!("password-{digest}"),
+        FileKind::Recipe => format!("recipe-{digest}.toml"),
     }
+}
+
+/// Whether the file of an image at this relative path may have a secret that people chose.
+#[must_use]
+pub fn is_guessable(path: &str) -> bool {
+    path.strip_prefix("etc/kodo/").is_some_and(|name| {
+        matches!(name, "tokens" | "cluster.toml") || name.starts_with("password-")
+    })
 }
 
 /// The lines that have content, without comments, with their numbers from 1.

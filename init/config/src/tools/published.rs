@@ -7,9 +7,14 @@ use kodo_sealed::files::File;
 
 use crate::cluster::{Cluster, Service, ServiceKind};
 use crate::shared::place::below;
+use crate::shared::secrets::sha256;
 
 /// Larger files are not searched. A key with a long chain of certificates has some 10 kB.
 const SEARCHED: usize = 256 << 10;
+/// A shorter password may be an ordinary word, so it counts only if it is the whole file.
+const DISTINCTIVE: usize = 16;
+/// The length of the tokens that `kodo` creates.
+const TOKEN: usize = 40;
 
 /// A secret that every client of a service could download.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -17,7 +22,7 @@ pub struct Exposed {
     service: String,
     /// The file, relative to the cluster file or absolute in the service's root.
     path: String,
-    secret: &'static str,
+    secret: String,
 }
 
 impl Exposed {
@@ -45,7 +50,8 @@ impl std::error::Error for Exposed {}
 /// Checks the files of a service.
 ///
 /// # Errors
-/// For the first published file that contains a private key in PEM format, or a cluster key.
+/// For the first published file that contains a private key in PEM format, a token, or one of the
+/// cluster's secrets.
 pub fn check(cluster: &Cluster, service: &Service, files: &[File]) -> Result<(), Exposed> {
     let is_published = |file: &&File| match &service.kind {
         ServiceKind::Builtin => true,
@@ -60,14 +66,29 @@ pub fn check(cluster: &Cluster, service: &Service, files: &[File]) -> Result<(),
             })
         }
     };
-    let keys: Vec<String> = cluster.keys.iter().map(|key| hex(&key.0)).collect();
+    let secrets = cluster.secrets();
     for file in files.iter().filter(is_published).filter(|file| file.content.len() <= SEARCHED) {
         let text = String::from_utf8_lossy(&file.content);
-        let secret = if has_private_key(&text) {
-            "a private key"
-        } else if keys.iter().any(|key| text.contains(key)) {
-            "the cluster key"
-        } else {
+        // PHP runs such a file, and its passwords are not sent.
+        let is_script = service.kind.root().is_some()
+            && file.path.ends_with(".php")
+            && text.starts_with("<?php");
+        let is_there = |value: &str| match value.len() {
+            0 => false,
+            DISTINCTIVE.. if !is_script || cluster.keys.iter().any(|key| hex(&key.0) == value) => {
+                text.contains(value)
+            }
+            _ => text.trim() == value,
+        };
+        let known = || {
+            secrets.iter().find(|(_, value)| is_there(value.expose())).map(|(what, _)| what.clone())
+        };
+        let token = || token_in(cluster, &text).filter(|_| !is_script);
+        let Some(secret) = has_private_key(&text)
+            .then(|| "a private key".to_owned())
+            .or_else(known)
+            .or_else(token)
+        else {
             continue;
         };
         let is_one_directory = service.layout().is_none_or(|layout| layout.places.is_empty());
@@ -80,6 +101,15 @@ pub fn check(cluster: &Cluster, service: &Service, files: &[File]) -> Result<(),
         return Err(Exposed { service: service.name.clone(), path, secret });
     }
     Ok(())
+}
+
+/// Describes the token that is a text's first line, or one of its words.
+fn token_in(cluster: &Cluster, text: &str) -> Option<String> {
+    let tokens = &cluster.admin.as_ref()?.tokens;
+    let words = text.split(|c: char| !c.is_ascii_hexdigit()).filter(|word| word.len() == TOKEN);
+    let mut hashes = text.lines().take(1).map(str::trim).chain(words).map(sha256);
+    let token = hashes.find_map(|hash| tokens.iter().find(|token| token.sha256 == hash))?;
+    Some(format!("the token of {}", token.name))
 }
 
 /// Whether a text has the label of a private key (RFC 7468) followed by its data. Documentation and

@@ -3,7 +3,6 @@
 //! Also reads a cluster file from disk, with the secrets beside it. Keys, hashes and passwords in the
 //! drawn lines are replaced by `x`, because terminals are logged.
 
-use core::ops::Range;
 use std::path::Path;
 
 use annotate_snippets::renderer::DecorStyle;
@@ -11,7 +10,9 @@ use annotate_snippets::{AnnotationKind, Group, Level, Origin as From, Patch, Ren
 
 use super::wrap;
 use crate::cluster::{Cluster, Origin, ServiceKind};
-use crate::diagnostic::{Diagnostic, Diagnostic as Item, Severity, Sink};
+use crate::diagnostic::{
+    Diagnostic, Diagnostic as Item, Severity, Sink, whole_lines, without_secrets,
+};
 use crate::features::service::seccomp;
 use crate::shared::secrets::{Loader, beside};
 use crate::shared::text;
@@ -27,8 +28,6 @@ pub enum Style {
 
 /// The longest line that is drawn, in bytes. For a longer one only the position is given.
 const DRAWN: usize = 4 * 1024;
-/// The longest run of hex digits that is shown. A longer one may be a secret.
-const HEX_SHOWN: usize = 31;
 
 /// Draws messages about `text`, one below the other, with an empty line after each.
 #[must_use]
@@ -38,7 +37,7 @@ pub fn render(items: &[Diagnostic], text: &str, style: Style) -> String {
         Style::Terminal => Renderer::styled().decor_style(DecorStyle::Unicode),
     }
     .term_width(100);
-    let text = struck_out(&without_passwords(text));
+    let text = without_secrets(text);
     items.iter().map(|item| one(item, &text, &renderer) + "\n\n").collect()
 }
 
@@ -157,7 +156,7 @@ fn one(item: &Item, text: &str, renderer: &Renderer) -> String {
     };
     let mut main = Group::with_title(level.primary_title(&item.message));
     let places = core::iter::once(&item.span).chain(item.related.iter().map(|other| &other.span));
-    let long = places.clone().any(|place| line(text, place).len() > DRAWN);
+    let long = places.clone().any(|place| whole_lines(text, place).len() > DRAWN);
     if item.span.is_empty() && item.at.line == 1 && item.at.column == 1 {
         main = main.element(From::path(&item.file));
     } else if long {
@@ -190,77 +189,14 @@ fn one(item: &Item, text: &str, renderer: &Renderer) -> String {
     renderer.render(&groups)
 }
 
-/// The whole lines around a place.
-fn line<'t>(text: &'t str, place: &Range<usize>) -> &'t str {
-    let start = text[..place.start].rfind('\n').map_or(0, |at| at + 1);
-    let end = text[place.end..].find('\n');
-    &text[start..end.map_or(text.len(), |at| place.end + at)]
-}
-
 /// Breaks a sentence into lines that fit beside the drawing.
 fn wrapped(text: &str) -> String {
     wrap::lines(text, 82).join("\n")
 }
 
-/// Replaces the value of each key that may be a password by as many `x`.
-fn without_passwords(text: &str) -> String {
-    let line = |line: &str| {
-        let value = line.find("pass").and_then(|at| {
-            let word = |c: char| c.is_ascii_alphanumeric() || c == '_' || c == '-';
-            let end = line[at..].find(|c| !word(c))? + at;
-            let rest = line[end..].trim_start_matches([' ', '\t', '"', '\'']);
-            let is_secret = rest.starts_with('=') && !line[..end].ends_with("file");
-            is_secret.then_some(line.len() - rest.len() + 1)
-        });
-        let (shown, value) = line.split_at(value.unwrap_or(line.len()));
-        let struck = value.split_inclusive(char::is_whitespace).map(|part| {
-            let word = part.trim_end();
-            "x".repeat(word.len()) + &part[word.len()..]
-        });
-        shown.to_owned() + &struck.collect::<String>()
-    };
-    text.split_inclusive('\n').map(line).collect()
-}
-
-/// Replaces each long run of hex digits by as many `x`.
-fn struck_out(text: &str) -> String {
-    let mut shown = String::with_capacity(text.len());
-    let mut rest = text;
-    while !rest.is_empty() {
-        let run = rest.find(|c: char| !c.is_ascii_hexdigit()).unwrap_or(rest.len());
-        if run > HEX_SHOWN {
-            shown.extend(core::iter::repeat_n('x', run));
-        } else {
-            shown.push_str(&rest[..run]);
-        }
-        let next = rest[run..].chars().next().map_or(run, |c| run + c.len_utf8());
-        shown.push_str(&rest[run..next]);
-        rest = &rest[next..];
-    }
-    shown
-}
-
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn secrets_are_struck_out() {
-        let key = "0123456789abcdefABCDEF0123456789abcdefABCDEF0123456789abcdef0123";
-        assert_eq!(
-            struck_out(&format!("é key = \"{key}\" # deadbeef")),
-            format!("é key = \"{}\" # deadbeef", "x".repeat(64))
-        );
-        assert_eq!(struck_out("52:54:00:00:01:01"), "52:54:00:00:01:01");
-        for (line, shown) in [
-            ("password = \"é 1\"\nuser = \"a\"", "password = xxx xx\nuser = \"a\""),
-            ("{ passwd='a' }", "{ passwd=xxx x"),
-            ("password_file = \"a\"", "password_file = \"a\""),
-            ("# it passes", "# it passes"),
-        ] {
-            assert_eq!(without_passwords(line), shown);
-        }
-    }
 
     #[test]
     fn files_must_exist() {

@@ -57,7 +57,7 @@ impl Session {
     /// Logs in with the privilege to switch the machine.
     pub(crate) fn open(device: &Device, deadline: Deadline) -> Result<Session, Error> {
         let link = Link::open(device.address, deadline)?;
-        let mut session = login::login(link, &device.user, &device.password.0)?;
+        let mut session = login::login(link, &device.user, device.password.expose())?;
         // A session begins with the privilege of a user, who may only look.
         match session.command(APPLICATION, 0x3b, &[OPERATOR]) {
             Ok(_) => Ok(session),

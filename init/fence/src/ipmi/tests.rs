@@ -12,7 +12,7 @@ use proptest::sample::select;
 use super::packet::{self, Message};
 use super::suite::{Keys, Suite};
 use crate::deadline::Deadline;
-use crate::{Bmc as _, Device, Error, Password, Power, Protocol};
+use crate::{Bmc as _, Device, Error, Power, Protocol, Secret};
 
 const USER: &str = "kodo";
 const PASSWORD: &str = "a password of 20 byt";
@@ -55,7 +55,7 @@ impl Controller {
             protocol: Protocol::Ipmi,
             address: socket.local_addr().unwrap(),
             user: USER.to_owned(),
-            password: Password(PASSWORD.to_owned()),
+            password: Secret::from(PASSWORD.to_owned()),
             level: 1,
             timeout: Duration::from_secs(10),
         };

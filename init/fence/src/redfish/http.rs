@@ -81,7 +81,7 @@ impl<'d> Client<'d> {
 
     async fn send(&self, method: &Method, path: &str, json: &str) -> Result<Response, Error> {
         let Device { address, user, password, .. } = self.device;
-        let login = STANDARD.encode(format!("{user}:{}", password.0));
+        let login = STANDARD.encode(format!("{user}:{}", password.expose()));
         let mut request = Request::builder()
             .method(method)
             .uri(path)

@@ -66,7 +66,7 @@ async fn build(
         .handler(oid!(1, 3, 6, 1), objects)
         .vacm(|rules| access(rules, config));
     if let Some(community) = &config.community {
-        builder = builder.community(community.0.as_str());
+        builder = builder.community(community.expose());
     }
     for (name, keys) in users {
         builder = builder.usm_user(name.clone(), |user| user.with_master_keys(keys.clone()))?;
@@ -86,8 +86,8 @@ fn access(mut rules: VacmBuilder, config: &Snmp) -> VacmBuilder {
         rules = rules.access(group, model, level, |entry| entry.read_view("all"));
     }
     if let Some(community) = &config.community {
-        rules = rules.group(community.0.clone(), SecurityModel::V1, "v1");
-        rules = rules.group(community.0.clone(), SecurityModel::V2c, "v2c");
+        rules = rules.group(community.expose().to_owned(), SecurityModel::V1, "v1");
+        rules = rules.group(community.expose().to_owned(), SecurityModel::V2c, "v2c");
     }
     for user in &config.users {
         let group = if user.privacy.is_some() { "encrypted" } else { "signed" };

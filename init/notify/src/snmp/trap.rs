@@ -68,8 +68,8 @@ impl Sender {
 
     fn credentials(&self) -> Result<Auth, Box<dyn Error>> {
         let user = match &self.target.security {
-            TrapSecurity::V1(community) => return Ok(Auth::v1(community.0.as_str())),
-            TrapSecurity::V2c(community) => return Ok(Auth::v2c(community.0.as_str())),
+            TrapSecurity::V1(community) => return Ok(Auth::v1(community.expose())),
+            TrapSecurity::V2c(community) => return Ok(Auth::v2c(community.expose())),
             TrapSecurity::V3(user) => user,
         };
         let keys = self.users.get(&user.name).ok_or("unknown user")?;

@@ -20,7 +20,7 @@ fn keys(user: &SnmpUser) -> CryptoResult<MasterKeys> {
         Authentication::Sha256 => AuthProtocol::Sha256,
         Authentication::Sha512 => AuthProtocol::Sha512,
     };
-    let keys = MasterKeys::new(hash, user.password.0.as_bytes())?;
+    let keys = MasterKeys::new(hash, user.password.expose().as_bytes())?;
     let Some((privacy, password)) = &user.privacy else {
         return Ok(keys);
     };
@@ -30,6 +30,6 @@ fn keys(user: &SnmpUser) -> CryptoResult<MasterKeys> {
     };
     match *password == user.password {
         true => keys.with_privacy_same_password(cipher),
-        false => keys.with_privacy(cipher, password.0.as_bytes()),
+        false => keys.with_privacy(cipher, password.expose().as_bytes()),
     }
 }

@@ -424,6 +424,7 @@ impl Pid1 {
         self.adopt_versions(&staged.duties);
         let Duties {
             services: _,
+            restrictions: _,
             admin: _,
             settings,
             probe: _,

@@ -6,7 +6,8 @@ use std::collections::BTreeMap;
 use kodo_node::io::{Input, ServiceId};
 use kodo_node::{Failure, Presence};
 use kodo_processes::Process;
-use kodo_processes::svc::{ServiceSetup, ToSvc};
+use kodo_processes::plan::Duties;
+use kodo_processes::svc::ToSvc;
 use kodo_sys::{AsFd as _, Result};
 
 use super::{Pid1, Processes};
@@ -20,8 +21,8 @@ pub(super) struct Services {
 }
 
 impl Processes {
-    pub(crate) fn send_services(&self, services: &[Option<ServiceSetup>]) -> Result<()> {
-        let memory = kodo_channel::memory::encode(&services)?;
+    pub(crate) fn send_services(&self, duties: &Duties) -> Result<()> {
+        let memory = kodo_channel::memory::encode(&(&duties.services, &duties.restrictions))?;
         self.send_with(Process::Svc, &ToSvc::Setup, Some(memory.as_fd()))
     }
 }

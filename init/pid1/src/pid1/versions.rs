@@ -228,7 +228,7 @@ impl Pid1 {
 
     fn send_versions(&self) {
         // If the helper takes no requests it is stuck, and its overdue answers show that.
-        let _ = self.processes.send_services(&self.plan.duties.services);
+        let _ = self.processes.send_services(&self.plan.duties);
         self.processes.try_send(Process::Probe, &ToProbe::Setup(self.plan.duties.probe.clone()));
     }
 }

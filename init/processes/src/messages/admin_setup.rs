@@ -31,7 +31,7 @@ pub struct AdminConfig {
     /// Which connections are accepted.
     pub tls: TlsMode,
     /// This node's chain and key, as PEM.
-    pub certificate: Option<kodo_settings::password::Password>,
+    pub certificate: Option<kodo_settings::Secret>,
     /// Names of the nodes, in cluster-file order: the position is the `NodeId`.
     pub nodes: Vec<String>,
     /// Names of the groups, in cluster-file order: the position is the `GroupId`.
@@ -42,6 +42,8 @@ pub struct AdminConfig {
     pub channels: Vec<String>,
     /// Whether the file names NTP servers.
     pub ntp: bool,
+    /// The addresses of machines that boot from the nodes.
+    pub boot_range: Option<std::ops::RangeInclusive<std::net::Ipv4Addr>>,
     /// The proxies of each group.
     pub proxies: Vec<Proxies>,
     /// The other nodes.
@@ -53,9 +55,9 @@ pub struct AdminConfig {
 pub struct Others {
     /// Names and LAN addresses.
     pub nodes: Vec<(Name, Vec<IpAddr>)>,
-    /// One token for each accepted cluster key. This node presents the first.
-    pub tokens: Vec<String>,
-    /// The keys that seal reports, likewise. They do not reveal a cluster key.
+    /// One token for each accepted cluster key. Only nodes before 0.5.0 get the first.
+    pub tokens: Vec<kodo_settings::Secret>,
+    /// The keys that seal reports and sign requests. They do not reveal a cluster key.
     pub keys: Vec<Key>,
 }
 

@@ -57,6 +57,8 @@ pub struct Duties {
     pub gateway: u128,
     /// Services by `ServiceId`. `None` for one that the file no longer has.
     pub services: Vec<Option<ServiceSetup>>,
+    /// The ports of kodo and of each service, which other services may not use.
+    pub restrictions: kodo_sys::port_guard::Restrictions,
     /// Setup of the admin child. `None` if the file has no API.
     pub admin: Option<AdminConfig>,
     /// The encoded first message of each process whose settings do not concern PID 1.

@@ -27,6 +27,8 @@ pub struct CaptureTask {
     pub links: Vec<(String, u32)>,
     /// Its packets are left out.
     pub api_port: u16,
+    /// So are the packets to these addresses, because boot files contain the cluster key.
+    pub boot_range: Option<std::ops::RangeInclusive<std::net::Ipv4Addr>>,
 }
 
 /// If a channel is attached, the balancer helper lists its table there in place of the kernel.

@@ -10,7 +10,8 @@ use crate::Process;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ToSvc {
-    /// Attached as memory are all services by their ids, `None` for one that was removed. Sent again when the
+    /// Attached as memory are all services by their ids, `None` for one that was removed, and their port restrictions.
+    /// Sent again when the
     /// cluster file changes. Running services continue, and use the new settings from their next start on.
     Setup,
     /// A channel for an operator's command is attached, which takes [`RunOrder`]s and answers with
@@ -98,6 +99,8 @@ pub struct ServiceSetup {
     pub agent: bool,
     /// Whether it binds a port below 1024.
     pub low_port: bool,
+    /// The restricted ports that it may use.
+    pub ports: kodo_sys::port_guard::Grant,
     /// The most files that each of its processes may have open.
     pub open_files: u64,
     /// This node's name, for the service's environment variables.
@@ -135,7 +138,7 @@ pub struct RootSetup {
     /// Bytes of each of them, unless that is the default.
     pub writable_size: Option<u64>,
     /// Environment variables as `NAME=value`, in addition to those of every service.
-    pub environment: Vec<String>,
+    pub environment: Vec<kodo_settings::Secret>,
     /// Whether its certificates are watched. A proxy has placeholders, and presents the one that expires first.
     pub watches_certificates: bool,
     /// Whether it runs only on the NUMA node of the LAN's NIC, because its threads share locks.

@@ -33,7 +33,7 @@ pub enum ToVolume {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Secrets {
     /// By these, replicas know each other.
-    pub replication: Vec<String>,
+    pub replication: Vec<kodo_settings::Secret>,
     /// These seal exports and imports.
     pub archive: Vec<Key>,
 }

@@ -66,6 +66,10 @@ pub(crate) enum Function {
     Redirect = 23,
     /// `bpf_skb_load_bytes(skb, offset, to, len)`: zero, or negative beyond the frame's end.
     LoadBytes = 26,
+    /// `bpf_setsockopt(context, level, option, value, len)`: zero, or negative on failure.
+    SetOption = 49,
+    /// `bpf_get_current_cgroup_id()`: the inode number of the calling process's cgroup.
+    Cgroup = 80,
     /// `bpf_sk_release(socket)`: required for each socket that a lookup has found.
     Release = 86,
     /// `bpf_skc_lookup_tcp(skb, tuple, len, network, flags)`: the connection's socket, else the
@@ -73,6 +77,8 @@ pub(crate) enum Function {
     LookupTcp = 99,
     /// `bpf_ktime_get_boot_ns()`: CLOCK_BOOTTIME.
     BootTime = 125,
+    /// `bpf_set_retval(error)`: the result of the system call that the program refuses.
+    SetError = 187,
 }
 
 const LD: u8 = 0x00;

@@ -75,6 +75,7 @@ pub(crate) fn settings(cluster: &Cluster, node: &Node) -> Option<Replication> {
             .iter()
             .map(|key| {
                 kodo_config::secrets::hex(&kodo_sealed::cipher::derive(key, b"kodo conntrack 1"))
+                    .into()
             })
             .collect(),
     })

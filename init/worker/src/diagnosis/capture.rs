@@ -173,11 +173,12 @@ impl<W: Write> File<'_, W> {
 /// Captures packets and writes them to `stream`, until the task's limit on time, packets or bytes
 /// is reached.
 fn capture(socket: OwnedFd, task: &CaptureTask, stream: Stream) -> Result<()> {
-    let CaptureTask { request, links, api_port } = task;
+    let CaptureTask { request, links, api_port, boot_range } = task;
     let links = Vec::from_iter(links.iter().map(|(_, index)| *index));
     let wanted = Wanted {
         links: &links,
         without_port: *api_port,
+        without_hosts: boot_range.clone(),
         filter: &request.filter,
         snap_length: request.snap_length,
     };

@@ -67,6 +67,7 @@ fn capture(node: &Namespace, links: &[&str], request: Capture) -> (Link, Link) {
         request,
         links: links.iter().map(|name| ((*name).to_owned(), index(name))).collect(),
         api_port: 5580,
+        boot_range: Some([10, 0, 1, 211].into()..=[10, 0, 1, 220].into()),
     };
     let socket = node.enter(kodo_sys::capture::socket).unwrap();
     start(node, |pid1| capture::serve(pid1, socket), &task)
@@ -84,6 +85,8 @@ fn capture_has_the_chosen_ports_in_both_directions_and_never_the_api() {
     for (name, network) in [("lan", "10.0.1"), ("lan2", "10.0.2"), ("crossover", "10.0.3")] {
         node.join(&host, name, network);
     }
+    // The packets to this machine, which boots, are left out. It never answers.
+    node.ip("neighbour add 10.0.1.211 lladdr 02:00:00:00:00:01 dev lan");
     node.ip("address add fd00::1/64 dev lan nodad");
     host.ip("address add fd00::2/64 dev lan nodad");
     let (mut pid1, stream) = capture(
@@ -92,8 +95,15 @@ fn capture_has_the_chosen_ports_in_both_directions_and_never_the_api() {
         Capture { duration_ms: 3000, snap_length: 80, ..Capture::default() },
     );
     let stream = accepted(stream);
-    let second = CaptureTask { request: Capture::default(), links: Vec::new(), api_port: 0 };
+    let second = CaptureTask {
+        request: Capture::default(),
+        links: Vec::new(),
+        api_port: 0,
+        boot_range: None,
+    };
     assert_eq!(give(&mut pid1, &second).expect::<Begin>().unwrap().0, Begin::Busy);
+    node.enter(|| std::net::UdpSocket::bind("10.0.1.1:69")?.send_to(b"key", "10.0.1.211:2000"))
+        .unwrap();
     for address in [
         "10.0.1.1:5580",
         "[fd00::1]:5580",

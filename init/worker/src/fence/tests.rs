@@ -3,7 +3,7 @@
 use std::net::{Ipv4Addr, TcpListener};
 use std::time::Instant;
 
-use kodo_fence::{Bmc as _, Device, Password, Protocol};
+use kodo_fence::{Bmc as _, Device, Protocol, Secret};
 
 use super::*;
 
@@ -22,7 +22,7 @@ fn dead() -> Device {
         protocol: Protocol::Redfish { system: None },
         address: nobody,
         user: "kodo".to_owned(),
-        password: Password(simulator::PASSWORD.to_owned()),
+        password: Secret::from(simulator::PASSWORD.to_owned()),
         level: 1,
         timeout: Duration::from_millis(300),
     }
@@ -119,7 +119,7 @@ fn everything_fits_into_a_message() {
         protocol: Protocol::Redfish { system: Some(long()) },
         address: "[fd00:1111:2222:3333:4444:5555:6666:7777]:65535".parse().unwrap(),
         user: long(),
-        password: Password(long()),
+        password: Secret::from(long()),
         level: u8::MAX,
         timeout: Duration::from_millis(299_999),
     };

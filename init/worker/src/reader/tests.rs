@@ -51,7 +51,7 @@ const NEW: &str = "ffeeddccbbaa99887766554433221100fedcba9876543210fedcba9876543
 /// A file with the given keys, for example "old" or "new+old".
 fn gathered(text: &str, keys: &str) -> (Bundle, Cluster) {
     let load = |secret, _: &str| match secret {
-        kodo_config::Secret::Key => {
+        kodo_config::FileKind::Key => {
             Ok(keys.replace("old", OLD).replace("new", NEW).replace('+', "\n"))
         }
         _ => Ok(kodo_config::secrets::token_line("ada", "a token")),

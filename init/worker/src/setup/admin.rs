@@ -24,7 +24,7 @@ fn name(text: &str) -> Name {
 pub(super) fn admin(cluster: &Cluster, position: usize) -> Option<AdminConfig> {
     let (admin, node) = (cluster.admin.as_ref()?, &cluster.nodes[position]);
     let others = cluster.nodes.iter().filter(|other| other.name != node.name);
-    let local = notify(cluster, node).map(|setup| secrets::sha256(&setup.token));
+    let local = notify(cluster, node).map(|setup| secrets::sha256(setup.token.expose()));
     Some(AdminConfig {
         release: crate::RELEASE.to_owned(),
         cluster: cluster.name.clone(),
@@ -49,6 +49,7 @@ pub(super) fn admin(cluster: &Cluster, position: usize) -> Option<AdminConfig> {
         groups: cluster.groups.iter().map(|group| group.name.clone()).collect(),
         members: members(cluster),
         channels: cluster.monitoring.channels(),
+        boot_range: cluster.boot_range.map(|range| range.first..=range.last),
         ntp: !cluster.ntp.is_empty(),
         proxies: cluster
             .services
@@ -60,7 +61,7 @@ pub(super) fn admin(cluster: &Cluster, position: usize) -> Option<AdminConfig> {
             nodes: others
                 .map(|other| (name(&other.name), addresses(other, &[NicRole::Lan])))
                 .collect(),
-            tokens: cluster.keys.iter().map(member_token).collect(),
+            tokens: cluster.keys.iter().map(|key| member_token(key).into()).collect(),
             keys: cluster.keys.iter().map(report_key).collect(),
         },
     })
@@ -75,7 +76,7 @@ pub(crate) fn notify(cluster: &Cluster, node: &Node) -> Option<monitoring::Setup
         node: node.name.clone(),
         addresses: addresses(node, &[NicRole::Lan, NicRole::Management]),
         api_port: admin.port,
-        token: local_token(cluster.keys.first()?),
+        token: local_token(cluster.keys.first()?).into(),
         monitoring: cluster.monitoring.clone(),
         all_well: cluster.all_well.clone(),
         // It comes in PID 1's second message.

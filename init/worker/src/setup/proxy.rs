@@ -17,7 +17,7 @@ pub(super) fn service(mut setup: ServiceSetup) -> ServiceSetup {
     // It always has the descriptor, so that a reload can turn the log on.
     setup.request_log = Some(haproxy::REQUEST_LOG);
     let limit = format!("{}={}", haproxy::NODE_LIMIT, Sizes::of_this_machine().proxy_connections());
-    setup.root.iter_mut().for_each(|root| root.environment.push(limit.clone()));
+    setup.root.iter_mut().for_each(|root| root.environment.push(limit.as_str().into()));
     setup
 }
 

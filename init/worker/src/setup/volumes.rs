@@ -34,7 +34,9 @@ pub(super) fn volume(
                 own: SocketAddr::new(link.own, way.port),
                 peer: SocketAddr::new(link.peer, way.port),
                 node: NodeId(id(way.node)),
-                fallback: crossover(cluster, node, &way).zip(way.lan.map(|lan| lan.peer)),
+                fallback: crossover(cluster, node, &way)
+                    .zip(way.lan.map(|lan| lan.peer))
+                    .filter(|_| volume.lan_fallback),
                 first: link.own < link.peer,
                 compare,
             })

@@ -56,6 +56,7 @@ fn dhcp_examples() -> Vec<Vec<u8>> {
 
 fn run_dhcp(bytes: &[u8]) {
     let mut server = Dhcp::new(BootServer {
+        only_range: false,
         directory: "/nonexistent".into(),
         address: [192, 0, 2, 5].into(),
         length: 24,

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use kodo_config::{Cluster, Secret};
+use kodo_config::{Cluster, FileKind};
 use kodo_import::{Known, Source, import};
 
 use super::Target;
@@ -78,7 +78,7 @@ fn run(bytes: &[u8]) {
         }
     };
     let passwords = |secret, name: &str| match secret {
-        Secret::Password => Ok("secret".to_owned()),
+        FileKind::Password => Ok("secret".to_owned()),
         _ => Err(format!("{name} is not read")),
     };
     if let Err(items) = Cluster::parse("cluster.toml", &text, &passwords) {

@@ -82,7 +82,7 @@ impl Bench {
         let mut script = self.script.lock().expect("no thread panics with it");
         *script = (script.0 + 1, input.to_vec());
         drop(script);
-        self.replica.round(Round::Take, &[SECRET.to_owned()])
+        self.replica.round(Round::Take, &[SECRET.into()])
     }
 }
 

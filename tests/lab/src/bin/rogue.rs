@@ -6,11 +6,11 @@
 //! connections and never answers again), hangs while it forks without end (`/bomb`), uses up all
 //! memory (`/eat`), fills `/tmp` (`/fill`), and deletes the files that were prepared for it
 //! (`/forget`). TERM ends it, unless the argument is `stubborn`. A successful attempt does no harm:
-//! it only opens its target.
+//! it only opens its target. `/connect/ADDRESS`, `/send/ADDRESS`, `/bind/ADDRESS` and `/sysctl/NAME` make one attempt each.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, BufRead, BufReader, Write};
-use std::net::{Ipv4Addr, TcpListener, TcpStream};
+use std::net::{Ipv4Addr, TcpListener, TcpStream, UdpSocket};
 use std::path::Path;
 use std::process::{Command, ExitCode};
 use std::sync::Arc;
@@ -124,7 +124,9 @@ fn answer(mut stream: TcpStream, hung: &AtomicBool) -> io::Result<()> {
             };
             format!("filled: {ends}\n")
         }
-        _ => "served\n".to_owned(),
+        _ => named_attempt(path).map_or("served\n".to_owned(), |outcome| {
+            outcome.unwrap_or_else(|error| format!("{:?}", error.kind()))
+        }),
     };
     write!(
         stream,
@@ -132,6 +134,20 @@ fn answer(mut stream: TcpStream, hung: &AtomicBool) -> io::Result<()> {
         std::env::var("KODO_NODE").unwrap_or_default(),
         text.len()
     )
+}
+
+fn named_attempt(path: &str) -> Option<io::Result<String>> {
+    let (verb, target) = path[1..].split_once('/')?;
+    let outcome = match verb {
+        "sysctl" => return Some(fs::read_to_string(format!("/proc/sys/{target}"))),
+        "connect" => TcpStream::connect(target).map(drop),
+        "bind" => TcpListener::bind(target).map(drop),
+        "send" => UdpSocket::bind(if target.starts_with('[') { "[::]:0" } else { "0.0.0.0:0" })
+            .and_then(|socket| socket.send_to(b"", target))
+            .map(drop),
+        _ => return None,
+    };
+    Some(outcome.map(|()| "done".to_owned()))
 }
 
 /// Forks until it fails, again and again.

@@ -27,6 +27,7 @@ mod heartbeats;
 mod hostile;
 mod imported;
 mod imported_gateway;
+mod isolation;
 mod large_bodies;
 mod matrix;
 mod media;

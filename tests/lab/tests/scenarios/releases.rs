@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use kodo_qemu::Mark;
 use kodo_tests_lab::{
-    BOOKWORM, Cluster, DATABASE, Desk, GROUP, PAIR, Story, Variant, disk, released,
+    BOOKWORM, Cluster, DATABASE, Desk, GROUP, PAIR, Story, Variant, disk, records, released,
 };
 
 use crate::sql::{self, Client};
@@ -140,6 +140,35 @@ fn each_release_takes_over_from_the_other() {
         let (active, standby) = story.roles(TAKEOVER);
         story.moves(GROUP, &active, &standby, TAKEOVER);
         story.settled();
+    }
+    story.end();
+}
+
+/// The directory is only in memory, so its records survive only if both releases exchange them.
+#[test]
+#[ignore = "long"]
+fn pair_with_a_proxy_and_a_synced_directory_goes_from_0_4_to_this_release_and_back() {
+    const PROXY: &str = "[[proxy]]\nname = \"site\"\nvip = \"vip\"\nport = 81\n\
+        route = [{ sticky = \"1min\", server = [{ address = \"127.0.0.1:80\" }] }]\n\n[[vip]]";
+    let cluster = records::cluster(&[
+        BOOKWORM,
+        (records::VOLUME, "[[sync]]\nname = \"data\""),
+        ("[[vip]]", PROXY),
+    ]);
+    let (old, new) =
+        (released("6b95e5ba", cluster).with_file_name("kodo.img"), disk(cluster, "synced-new"));
+    let story = Story::on(cluster, |options| {
+        (options.disk_image, options.memory_mb) = (Some(old.clone()), 384);
+        options.probe.every *= 4;
+    });
+    let mut kept = std::collections::BTreeSet::new();
+    for (image, numbers) in [(&new, 0..20), (&old, 20..40)] {
+        kept.extend(story.writes(&story.serving(TAKEOVER), numbers));
+        let before = story.now();
+        simulate_turns(&story);
+        update(&story, image);
+        println!("longest outage: {:?}", story.outage(before));
+        assert_eq!(story.records(&story.serving(TAKEOVER)), kept);
     }
     story.end();
 }

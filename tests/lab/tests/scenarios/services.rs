@@ -7,7 +7,7 @@ use std::collections::BTreeSet;
 use std::process::Command;
 use std::time::Duration;
 
-use kodo_tests_lab::{GROUP, PAIR, Story, Variant, Way, boot_json, get, named};
+use kodo_tests_lab::{GROUP, PAIR, Story, Variant, Way, get, named};
 
 use crate::reload::{WARNTIME, longest_silence};
 
@@ -241,7 +241,7 @@ fn starved() {
 }
 
 /// The successful attempts in a report of the rogue program. Fails if an attempt is missing.
-fn report(text: &str) -> BTreeSet<String> {
+pub(crate) fn report(text: &str) -> BTreeSet<String> {
     let after = |word: &'static str| text.lines().filter_map(move |line| line.strip_prefix(word));
     let reached: BTreeSet<String> = after("REACHED ").map(str::to_owned).collect();
     let refused = after("refused ").filter_map(|line| line.split_once(": "));
@@ -286,23 +286,6 @@ const TRIED: [&str; 29] = [
     "another root directory",
     "the host name",
 ];
-
-/// A compromised service reaches nothing on its node: not the cluster's key, another service's
-/// files, PID 1, a device or a raw socket.
-#[test]
-fn an_intruder_reaches_nothing() {
-    let story = begin(MISBEHAVES);
-    let active = story.serving(SOON);
-    let reached = report(&ask(&story, &active, "/reach"));
-    assert!(reached.is_empty(), "reached: {reached:?}");
-    // The files that it tried to read exist.
-    let manifest = boot_json(PAIR.with(MISBEHAVES)).with_file_name("manifest.json");
-    let manifest = std::fs::read_to_string(manifest).expect("a manifest");
-    for there in ["\"/etc/kodo/cluster.toml\"", "\"/srv/web/", "\"/lib/modules/"] {
-        assert!(manifest.contains(there), "the image has no {there}");
-    }
-    story.end();
-}
 
 /// The same attempts by root on this host, without a sandbox. This proves that the program reports
 /// successful attempts.

@@ -13,7 +13,7 @@ use crate::diagnostic::Sink;
 use crate::shared::check::{self, port, take};
 use crate::shared::entry::Entry;
 use crate::shared::lists::Unique;
-use crate::shared::secrets::{self, Loader, Secret};
+use crate::shared::secrets::{self, FileKind, Loader};
 use crate::shared::value::{Hex256, Name, Text};
 
 /// The default port of the operators' API.
@@ -78,7 +78,7 @@ pub(crate) fn read(
             sink.error(&file, "tokens are given both inline and in `tokens_file`")
                 .help("keep `tokens_file`, so that the cluster file contains no secret");
         }
-        let read = load(Secret::Tokens, file.get_ref())
+        let read = load(FileKind::Tokens, file.get_ref())
             .map_err(|why| format!("it cannot be read: {why}"))
             .and_then(|text| secrets::parse_tokens(&text));
         match read {

@@ -2,13 +2,13 @@
 
 use core::ops::Range;
 
-use kodo_settings::password::Password;
+use kodo_settings::Secret;
 use toml::Spanned;
 
 use crate::cluster::{Node, Tls};
 use crate::diagnostic::Sink;
 use crate::shared::check::value;
-use crate::shared::secrets::{LEFT_OUT, Loader, Secret};
+use crate::shared::secrets::{FileKind, LEFT_OUT, Loader};
 use crate::shared::value::{Choice, Text};
 
 pub(crate) use kodo_settings::admin::{TlsMode, TokenRole};
@@ -65,7 +65,7 @@ impl Tls {
         }
         let read = |node: &Node| {
             let path = self.path(&node.name);
-            load(Secret::Sealed, &path).map_err(|why| format!("{path}: {why}"))
+            load(FileKind::Sealed, &path).map_err(|why| format!("{path}: {why}"))
         };
         let all: Vec<_> = nodes.iter().map(read).collect();
         if let Some(why) =
@@ -75,6 +75,6 @@ impl Tls {
                 .because(why.clone())
                 .help("run `kodo keygen --tls FILE`, or put the site's own there, with its key");
         }
-        self.certificates = all.into_iter().map(|read| read.ok().map(Password)).collect();
+        self.certificates = all.into_iter().map(|read| read.ok().map(Secret::from)).collect();
     }
 }

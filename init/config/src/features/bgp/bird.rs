@@ -92,7 +92,7 @@ fn session(speaker: &Speaker, peer: &Peer) -> String {
     } = peer;
     let password = password
         .as_ref()
-        .map_or(String::new(), |password| format!("password \"{}\"; ", password.0));
+        .map_or(String::new(), |password| format!("password \"{}\"; ", password.expose()));
     let distance = multihop.map_or("direct".to_owned(), |hops| format!("multihop {hops}"));
     let ([bfd, ttl_security], hold_time) =
         ([bfd, ttl_security].map(|on| if *on { "on" } else { "off" }), hold_time.as_secs());

@@ -131,7 +131,7 @@ fn peer(
             "a BGP password",
             1..=PASSWORD,
         )?;
-        if password.0.contains(['"', '\\']) {
+        if password.expose().contains(['"', '\\']) {
             sink.error(&file, "BIRD cannot use a password with a double quote or a backslash")
                 .help("choose another one");
         }
@@ -224,7 +224,7 @@ mod tests {
         assert!(text.contains(old), "{old}");
         let load = |kind, path: &str| {
             Ok(match (kind, path) {
-                (crate::shared::secrets::Secret::Tokens, _) => {
+                (crate::shared::secrets::FileKind::Tokens, _) => {
                     format!("operator {}", "ab".repeat(32))
                 }
                 (_, "quoted") => "a\"b".to_owned(),

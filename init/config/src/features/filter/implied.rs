@@ -81,7 +81,7 @@ pub(super) fn listeners(
     // The port of a proxy's own service is only for its health check.
     let services = cluster.services.iter().filter(|service| service.proxies_of.is_none());
     for (service, line) in services.zip(padded_with_zeros(&lines.services)) {
-        let tcp = Ports::each(service.ports().filter(|port| !is_proxied(*port)));
+        let tcp = Ports::each(service.public_ports().filter(|port| !is_proxied(*port)));
         let udp =
             if matches!(service.probe.kind, ProbeKind::Dns(_)) { tcp.clone() } else { Vec::new() };
         if !tcp.is_empty() {

@@ -6,7 +6,7 @@ use kodo_engine::Key;
 use toml::Spanned;
 
 use crate::diagnostic::Sink;
-use crate::shared::secrets::{self, Loader, Secret};
+use crate::shared::secrets::{self, FileKind, Loader};
 use crate::shared::value::{Hex256, Parsed, Text};
 
 /// The first bytes of the key in the published example.
@@ -16,7 +16,7 @@ const IMPORT_KEY: &[u8] = b"kodo import";
 
 /// Texts for messages about a key.
 pub(crate) struct Wanted {
-    secret: Secret,
+    secret: FileKind,
     /// Its owner, as in "the … key".
     whose: &'static str,
     /// What the key signs.
@@ -29,7 +29,7 @@ pub(crate) struct Wanted {
 
 impl Wanted {
     pub(crate) const CLUSTER: Self = Self {
-        secret: Secret::Key,
+        secret: FileKind::Key,
         whose: "cluster",
         signs: "the key signs heartbeats; without one, any machine on the LAN could control the \
              cluster",
@@ -37,7 +37,7 @@ impl Wanted {
         forge: "heartbeats",
     };
     pub(crate) const WITNESS: Self = Self {
-        secret: Secret::Witness,
+        secret: FileKind::Witness,
         whose: "witness",
         signs: "the key signs requests to the witness and its votes; without one, any machine on \
              the route could forge a vote",

@@ -1,6 +1,7 @@
 //! `[[mail]]`: an SMTP server that gets alerts.
 
-use kodo_settings::monitoring::{Hidden, Mail, MailTls};
+use kodo_settings::Secret;
+use kodo_settings::monitoring::{Mail, MailTls};
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -84,7 +85,7 @@ pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<
     Some(Mail { name, server: server?, tls, trust: trust?, login, from, to })
 }
 
-fn login(reader: &mut Reader<'_, '_>, table: &Table, tls: MailTls) -> Option<(String, Hidden)> {
+fn login(reader: &mut Reader<'_, '_>, table: &Table, tls: MailTls) -> Option<(String, Secret)> {
     match (&table.user, &table.password_file) {
         (None, None) => {}
         (Some(one), None) | (None, Some(one)) => {

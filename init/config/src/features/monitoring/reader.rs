@@ -3,7 +3,8 @@
 use core::ops::{Range, RangeInclusive};
 use core::time::Duration;
 
-use kodo_settings::monitoring::{Hidden, Server, Trust};
+use kodo_settings::Secret;
+use kodo_settings::monitoring::{Server, Trust};
 use toml::Spanned;
 
 use super::server::Host;
@@ -12,7 +13,7 @@ use crate::diagnostic::Sink;
 use crate::shared::check::{port, take};
 use crate::shared::entry::Entry;
 use crate::shared::password;
-use crate::shared::secrets::{LEFT_OUT, Loader, Secret};
+use crate::shared::secrets::{FileKind, LEFT_OUT, Loader};
 use crate::shared::value::{Name, Text};
 
 /// The most tables of one kind. Each costs a node a thread.
@@ -136,7 +137,7 @@ impl<'r, 's> Reader<'r, 's> {
 
     fn text(&mut self, file: &Spanned<String>) -> Option<String> {
         let path = file.get_ref();
-        let text = (self.load)(Secret::Sealed, path).map_err(|why| {
+        let text = (self.load)(FileKind::Sealed, path).map_err(|why| {
             if why == LEFT_OUT {
                 return;
             }
@@ -154,10 +155,10 @@ impl<'r, 's> Reader<'r, 's> {
         file: &Spanned<String>,
         what: &str,
         bytes: RangeInclusive<usize>,
-    ) -> Option<Hidden> {
+    ) -> Option<Secret> {
         let why = match password::read(&self.text(file)?) {
-            Ok(line) if bytes.contains(&line.0.len()) => return Some(Hidden(line.0)),
-            Ok(line) if line.0.len() < *bytes.start() => "it is too short".to_owned(),
+            Ok(line) if bytes.contains(&line.expose().len()) => return Some(line),
+            Ok(line) if line.expose().len() < *bytes.start() => "it is too short".to_owned(),
             Ok(_) => "it is too long".to_owned(),
             Err(why) => why,
         };

@@ -1,8 +1,7 @@
 //! `[snmp]`: the agent, its SNMPv3 users, and the receivers of notifications.
 
-use kodo_settings::monitoring::{
-    Authentication, Hidden, Privacy, Snmp, SnmpUser, Trap, TrapSecurity,
-};
+use kodo_settings::Secret;
+use kodo_settings::monitoring::{Authentication, Privacy, Snmp, SnmpUser, Trap, TrapSecurity};
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -115,7 +114,7 @@ pub(super) fn read(reader: &mut Reader<'_, '_>, tables: &Tables) -> Snmp {
     }
 }
 
-fn community(reader: &mut Reader<'_, '_>, file: &Spanned<String>) -> Option<Hidden> {
+fn community(reader: &mut Reader<'_, '_>, file: &Spanned<String>) -> Option<Secret> {
     reader.secret(file, "a community", 1..=COMMUNITY)
 }
 
@@ -131,7 +130,7 @@ fn user(reader: &mut Reader<'_, '_>, entry: &Entry<UserTable>) -> Option<Spanned
     // After an error the user still exists, so that its traps are not reported too.
     let mut read = |file| {
         let password = reader.secret(file, "a password", SHORTEST_PASSWORD..=PASSWORD);
-        password.unwrap_or(Hidden(String::new()))
+        password.unwrap_or(Secret::from(String::new()))
     };
     let password = read(&table.password_file);
     let second = table.privacy_password_file.as_ref().map_or_else(|| password.clone(), read);

@@ -1,7 +1,7 @@
 //! The tables of this directory, from the text of a cluster file.
 
 use super::*;
-use crate::shared::secrets::Secret;
+use crate::shared::secrets::FileKind;
 
 const BASE: &str = include_str!("../../../../../image/examples/web.toml");
 const HOOK: &str = "[[webhook]]\nurl_file = \"secret\"\n";
@@ -13,7 +13,7 @@ const USER: &str = "[[snmp.user]]\nname = \"u\"\npassword_file = \"secret\"\n";
 /// Every file that the tables name contains `secret`.
 fn parse(tables: &str, secret: &str) -> Result<Cluster, String> {
     let load = |kind, _: &str| match kind {
-        Secret::Sealed => Ok(secret.to_owned()),
+        FileKind::Sealed => Ok(secret.to_owned()),
         _ => Err("no such file".to_owned()),
     };
     let cluster = Cluster::parse("web.toml", &format!("{BASE}\n{tables}"), &load);
@@ -40,7 +40,7 @@ fn urls_are_split() {
         ("http://[2001:db8::1]:81?x", "[2001:db8::1]:81", "/?x"),
     ] {
         let hook = parse(HOOK, url).unwrap().monitoring.webhooks.remove(0);
-        assert_eq!((&*hook.server.to_string(), &*hook.path.0), (server, path));
+        assert_eq!((&*hook.server.to_string(), hook.path.expose()), (server, path));
     }
 }
 

@@ -2,7 +2,8 @@
 //! only credential.
 
 use base64::Engine as _;
-use kodo_settings::monitoring::{Hidden, Server, Webhook, WebhookFormat};
+use kodo_settings::Secret;
+use kodo_settings::monitoring::{Server, Webhook, WebhookFormat};
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -47,7 +48,7 @@ pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<
     let format = value(reader.sink, table.format.clone()).unwrap_or(WebhookFormat::Json);
     let token = table.token_file.as_ref().and_then(|file| {
         let token = reader.secret(file, "a token", 1..=TEXT)?;
-        if !is_printable(&token.0) {
+        if !is_printable(token.expose()) {
             let message = "the token contains a space, or a character that is not ASCII";
             reader.sink.error(file, message).help("write only the token, without `Bearer`");
         }
@@ -68,7 +69,7 @@ pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<
         );
     }
     let file = &table.url_file;
-    let url = parse(&reader.secret(file, "a URL", 1..=TEXT)?.0).map_err(|why| {
+    let url = parse(reader.secret(file, "a URL", 1..=TEXT)?.expose()).map_err(|why| {
         reader
             .sink
             .error(file, format!("{:?} does not contain a URL: {why}", file.get_ref()))
@@ -87,7 +88,7 @@ pub(super) fn read(reader: &mut Reader<'_, '_>, entry: &Entry<Table>) -> Option<
             .help("use `https://`");
     }
     let token = token.or(login);
-    if format == WebhookFormat::Alertmanager && !path.0.contains("/api/v2/alerts") {
+    if format == WebhookFormat::Alertmanager && !path.expose().contains("/api/v2/alerts") {
         reader
             .sink
             .warning(file, "this is not the URL of Alertmanager's API")
@@ -130,15 +131,15 @@ fn is_printable(text: &str) -> bool {
 struct Url {
     has_tls: bool,
     /// The value of the header for basic authentication.
-    login: Option<Hidden>,
+    login: Option<Secret>,
     host: Host,
     port: u16,
-    path: Hidden,
+    path: Secret,
 }
 
 /// Turns the percent-encoded `USER:PASSWORD` of a URL into the value of an `Authorization` header
 /// (RFC 7617). `None` if it is malformed.
-fn basic_authorization(login: &str) -> Option<Hidden> {
+fn basic_authorization(login: &str) -> Option<Secret> {
     let mut parts = login.split('%');
     let mut bytes = Vec::from(parts.next()?);
     for part in parts {
@@ -147,7 +148,7 @@ fn basic_authorization(login: &str) -> Option<Hidden> {
         bytes.extend(rest.bytes());
     }
     login.contains(':').then(|| {
-        Hidden(format!("Basic {}", base64::engine::general_purpose::STANDARD.encode(bytes)))
+        Secret::from(format!("Basic {}", base64::engine::general_purpose::STANDARD.encode(bytes)))
     })
 }
 
@@ -187,6 +188,6 @@ fn parse(text: &str) -> Result<Url, &'static str> {
         login,
         host: Host::parse(bare.unwrap_or(host)).map_err(|_| "its host is not valid")?,
         port: port.ok_or("its port is not a number from 1 to 65535")?,
-        path: Hidden(format!("/{}", path.strip_prefix('/').unwrap_or(path))),
+        path: Secret::from(format!("/{}", path.strip_prefix('/').unwrap_or(path))),
     })
 }

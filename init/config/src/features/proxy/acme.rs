@@ -5,8 +5,8 @@ use core::ops::Range;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use kodo_settings::Secret;
 use kodo_settings::acme::{Account, Authority, CERTIFICATES, PORT};
-use kodo_settings::monitoring::Hidden;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -40,7 +40,7 @@ const PRIVATE: [&str; 11] = [
 ];
 const CONTACTS: usize = 4;
 /// The port of HTTP-01 challenges (RFC 8555, 8.3).
-pub(crate) const CHALLENGES: u16 = 80;
+pub const CHALLENGES: u16 = 80;
 
 #[derive(Debug, Default, Deserialize)]
 pub(crate) struct Table {
@@ -155,7 +155,7 @@ fn binding(
     load: Loader<'_>,
     id: Option<Spanned<String>>,
     file: Option<Spanned<String>>,
-) -> Option<(String, Hidden)> {
+) -> Option<(String, Secret)> {
     let (id, file) = match (id, file) {
         (Some(id), Some(file)) => (id, file),
         (Some(key), None) | (None, Some(key)) => {
@@ -171,10 +171,10 @@ fn binding(
         sink.error(&id, "this is not a key id").help("copy it from the authority, without spaces");
     }
     let key = Reader::new(sink, cluster, load).secret(&file, "an HMAC key", 1..=1024)?;
-    let key = key.0.trim().trim_end_matches('=').replace('+', "-").replace('/', "_");
+    let key = key.expose().trim().trim_end_matches('=').replace('+', "-").replace('/', "_");
     if URL_SAFE_NO_PAD.decode(&key).is_err() {
         sink.error(&file, format!("{:?} does not contain a key in base64", file.get_ref()))
             .help("copy the HMAC key from the authority as it is shown there");
     }
-    Some((id.into_inner(), Hidden(key)))
+    Some((id.into_inner(), Secret::from(key)))
 }

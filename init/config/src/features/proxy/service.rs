@@ -93,6 +93,7 @@ pub(crate) fn add(
             jobs: Vec::new(),
             restart_for_files: false,
             request_log: false,
+            private: false,
             proxies_of: Some(group_name.to_owned()),
             hashed: None,
         };

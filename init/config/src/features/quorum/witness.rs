@@ -12,7 +12,7 @@ use crate::diagnostic::Sink;
 use crate::features::general::keys::{self, Wanted};
 use crate::shared::check::{port, take};
 use crate::shared::entry::Entry;
-use crate::shared::secrets::{self, Loader, Secret};
+use crate::shared::secrets::{self, FileKind, Loader};
 use crate::shared::value::{Hex256, Text};
 
 /// `[witness]`
@@ -55,7 +55,7 @@ pub(crate) fn read(
     let text = raw
         .key_file
         .as_ref()
-        .map_or(Ok(String::new()), |file| load(Secret::Witness, file.get_ref()));
+        .map_or(Ok(String::new()), |file| load(FileKind::Witness, file.get_ref()));
     let id = text.as_deref().ok().and_then(secrets::witness_id);
     let given = (raw.key, raw.key_file);
     let own = keys::read(sink, &Wanted::WITNESS, &span, given, &|_, _| text.clone());

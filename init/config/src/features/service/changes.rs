@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 
+use kodo_settings::Secret;
 use kodo_settings::service::ProbeKind;
 
 use crate::cluster::{
@@ -48,6 +49,7 @@ impl Named for Service {
             jobs,
             restart_for_files,
             request_log,
+            private,
             hashed: _,
             proxies_of: _,
         } = self;
@@ -66,13 +68,14 @@ impl Named for Service {
             ("port", deploy, port.to_string()),
             (
                 "other_ports",
-                if old.is_some_and(|old| old.has_low_port() != self.has_low_port()) {
+                if *private || old.is_some_and(|old| old.has_low_port() != self.has_low_port()) {
                     deploy
                 } else {
                     live
                 },
                 changes::each(other_ports),
             ),
+            ("private", deploy, private.to_string()),
             ("restart_for_files", deploy, restart_for_files.to_string()),
             ("request_log", deploy, request_log.to_string()),
             ("open_files", deploy, or_none(open_files)),
@@ -220,7 +223,7 @@ fn root(root: &Root, old: Option<&Root>) -> Vec<Row> {
 }
 
 /// Names the variables without their values, which may be secret.
-fn variables(all: &BTreeMap<String, String>, old: Option<&BTreeMap<String, String>>) -> String {
+fn variables(all: &BTreeMap<String, Secret>, old: Option<&BTreeMap<String, Secret>>) -> String {
     let others = old.is_some_and(|old| old != all && old.keys().eq(all.keys()));
     each(all.keys()) + if others { " with other values" } else { "" }
 }
@@ -252,6 +255,7 @@ mod tests {
             ("directory = \"/tmp\"", true),
             ("writable = [\"/tmp\"]", true),
             ("request_log = true", true),
+            ("private = true", true),
             ("restart_for_files = true", true),
             ("port = 81", true),
             ("user = 33", true),

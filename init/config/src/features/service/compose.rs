@@ -1,6 +1,7 @@
 //! Joins the settings of a service with those of its recipe, and checks that they fit together.
 
 use core::ops::Range;
+use kodo_settings::Secret;
 use std::collections::BTreeMap;
 
 use toml::Spanned;
@@ -129,7 +130,7 @@ pub(crate) fn kind(
         check_arguments: words.check_arguments.filter(|_| !has_agent),
         command: command.map(Spanned::into_inner),
         arguments,
-        environment: words.environment,
+        environment: as_secrets(words.environment),
         directory: words.directory,
         writable: paths,
         user: words.user,
@@ -213,7 +214,7 @@ fn agent(
         }
     }
     let parameters = match provider {
-        Provider::Ocf(_) => parameters,
+        Provider::Ocf(_) => as_secrets(parameters),
         Provider::Lsb | Provider::ResourceD => BTreeMap::new(),
     };
     Some(Agent { provider, kind, parameters })
@@ -267,4 +268,9 @@ fn bounded(sink: &mut Sink<'_>, span: &Range<usize>, root: &Root) {
             .because("the start parameters of a service must fit into one message of limited size")
             .help("move long values to a file in the service's root file system");
     }
+}
+
+/// Any variable may have a secret value.
+fn as_secrets(variables: BTreeMap<String, String>) -> BTreeMap<String, Secret> {
+    variables.into_iter().map(|(name, value)| (name, value.into())).collect()
 }

@@ -9,7 +9,7 @@ use toml::Spanned;
 
 use super::words::is_variable;
 use crate::diagnostic::Sink;
-use crate::shared::secrets::{LEFT_OUT, Loader, Secret};
+use crate::shared::secrets::{FileKind, LEFT_OUT, Loader};
 
 type Variables = BTreeMap<String, String>;
 
@@ -21,7 +21,7 @@ pub(super) fn read(
     path: &Spanned<String>,
     load: Loader<'_>,
 ) -> Option<Variables> {
-    let (why, help) = match load(Secret::Sealed, path.get_ref()).map(|text| parse(&text)) {
+    let (why, help) = match load(FileKind::Sealed, path.get_ref()).map(|text| parse(&text)) {
         Ok(Ok(variables)) => return Some(variables),
         Err(why) if why == LEFT_OUT => return None,
         Err(why) => (why, "name a UTF-8 text file, relative to the cluster file"),

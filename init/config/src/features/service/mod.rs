@@ -54,6 +54,7 @@ pub(crate) struct Table {
     kind: Option<Text<Kind>>,
     port: Option<Spanned<u16>>,
     other_ports: Option<Vec<Spanned<u16>>>,
+    private: Option<Spanned<bool>>,
     open_files: Option<Spanned<u64>>,
     recipe: Option<Spanned<String>>,
     files: Option<Spanned<files::Files>>,
@@ -287,6 +288,7 @@ fn service(
         jobs,
         restart_for_files: restart_for_files.is_some(),
         request_log: request_log.is_some(),
+        private: raw.private.is_some_and(Spanned::into_inner),
         hashed: None,
         proxies_of: None,
     };

@@ -13,7 +13,7 @@ use super::words::{self, Words};
 use crate::cluster::{Origin, Recipe, Seccomp};
 use crate::diagnostic::{Severity, Sink};
 use crate::shared::entry::Entry;
-use crate::shared::secrets::{Loader, Secret};
+use crate::shared::secrets::{FileKind, Loader};
 use crate::shared::table::Table;
 use crate::shared::value::{nearest, one_of};
 
@@ -92,7 +92,7 @@ impl Recipe {
             }
             Self::Directory(path) => {
                 let file = format!("{path}/{FILE}");
-                Ok((load(Secret::Recipe, &file)?, file))
+                Ok((load(FileKind::Recipe, &file)?, file))
             }
         }
     }

@@ -97,8 +97,8 @@ pub const PARAMETER: &str = "OCF_RESKEY_";
 impl Root {
     /// The variables with the agent's parameters.
     fn parameters(&self) -> Vec<(String, String)> {
-        let named = |name: &dyn core::fmt::Display, value: &String| {
-            (format!("{PARAMETER}{name}"), value.clone())
+        let named = |name: &dyn core::fmt::Display, value: &str| {
+            (format!("{PARAMETER}{name}"), value.to_owned())
         };
         match &self.agent {
             None => Vec::new(),
@@ -108,7 +108,7 @@ impl Root {
             }
             Some(agent) => {
                 let parameters = agent.parameters.iter();
-                parameters.map(|(name, value)| named(name, value)).collect()
+                parameters.map(|(name, value)| named(name, value.expose())).collect()
             }
         }
     }
@@ -137,7 +137,9 @@ impl Root {
         arguments.extend_from_slice(self.arguments.as_deref().unwrap_or(known));
         let mut environment = BTreeMap::from([("PATH".to_owned(), PATH.to_owned())]);
         environment.extend(start.environment.clone());
-        environment.extend(self.environment.clone());
+        environment.extend(
+            self.environment.iter().map(|(name, value)| (name.clone(), value.expose().to_owned())),
+        );
         environment.extend(self.parameters());
         let launch = Launch {
             command,

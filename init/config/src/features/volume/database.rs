@@ -44,7 +44,8 @@ pub(super) fn check(sink: &mut Sink<'_>, members: &[Spanned<Member>], resources:
             .help(format!("give its group a `[[volume]]` with `mount = \"{MOUNT}\"`"));
         }
         let names = [password.to_owned(), password.replace("MARIADB", "MYSQL")];
-        let is_unset = |name| root.environment.get(name).is_none_or(String::is_empty);
+        let is_unset =
+            |name| root.environment.get(name).is_none_or(|value| value.expose().is_empty());
         if !root.lacks_secrets && names.iter().all(is_unset) {
             sink.warning(title, format!("`{name}` has no {password}"))
                 .because(format!("its first start creates the database, and fails without a password for the user {user}"))

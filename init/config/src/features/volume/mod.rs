@@ -69,6 +69,7 @@ pub(crate) struct Table {
     mount: Text<Place>,
     durable: Option<Vec<Text<Place>>>,
     compare: Option<Text<Compare>>,
+    lan_fallback: Option<bool>,
     shared: Option<Spanned<bool>>,
     start_timeout: Option<Text<Duration>>,
     stop_timeout: Option<Text<Duration>>,
@@ -77,7 +78,7 @@ pub(crate) struct Table {
 /// For hashes. That of a mirrored volume is released; no partition has an empty name.
 impl Serialize for Volume {
     fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let Self { name, mount, store, timeouts, durable: _ } = self;
+        let Self { name, mount, store, timeouts, durable: _, lan_fallback: _ } = self;
         match store {
             _ if *timeouts != [START, STOP] => (name, "", "", store, mount, timeouts).serialize(to),
             Store::Mirrored(partition, compare) => (name, partition, mount, compare).serialize(to),
@@ -177,7 +178,8 @@ pub(crate) fn read(
             Compare::Days(days) => Store::Mirrored(partition, Some(days)),
         };
         let durable = durable(sink, table.durable, &mount);
-        enter(sink, all, name, mount, store, timeouts).durable = durable;
+        let volume = enter(sink, all, name, mount, store, timeouts);
+        (volume.durable, volume.lan_fallback) = (durable, table.lan_fallback.unwrap_or(true));
     }
     sync::read(sink, synced, all);
 }
@@ -243,6 +245,7 @@ fn enter<'a>(
         store,
         timeouts,
         durable: Vec::new(),
+        lan_fallback: true,
     });
     &mut all.volumes[position]
 }
@@ -332,7 +335,8 @@ impl Named for InFile<'_> {
     }
 
     fn rows(&self, _: Option<&Self>) -> Vec<Row> {
-        let Volume { name: _, mount, durable, store, timeouts: [start, stop] } = self.volume;
+        let Volume { name: _, mount, durable, lan_fallback, store, timeouts: [start, stop] } =
+            self.volume;
         let partition = self.volume.partition();
         let (compare, size) = match store {
             Store::Mirrored(_, compare) => (*compare, None),
@@ -354,6 +358,7 @@ impl Named for InFile<'_> {
             ("size", images, or_none(&size)),
             ("mount", images, mount.clone()),
             ("durable", images, each(durable)),
+            ("lan_fallback", images, lan_fallback.to_string()),
             ("compare", images, compare.map_or("never".to_owned(), |days| days.to_string())),
             ("start_timeout", images, Show(*start).to_string()),
             ("stop_timeout", images, Show(*stop).to_string()),

@@ -20,8 +20,8 @@ impl Replication {
     /// The secret by which the kernels of two nodes know each other. It is derived from a cluster
     /// key, without revealing it.
     #[must_use]
-    pub fn secret(key: &Key) -> String {
-        hex(&derive(key, b"kodo volume")[..SECRET])
+    pub fn secret(key: &Key) -> kodo_settings::Secret {
+        hex(&derive(key, b"kodo volume")[..SECRET]).into()
     }
 }
 

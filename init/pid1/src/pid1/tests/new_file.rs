@@ -84,7 +84,12 @@ fn a_file_passes_through_unread_and_everybody_goes_over_to_it_at_once() {
 
     bench.pid1.adopted(hash);
     let Some((ToSvc::Setup, Some(list))) = next(&bench.svc) else { panic!("no services") };
-    assert!(kodo_channel::memory::decode::<Vec<()>>(list).unwrap().is_empty());
+    assert!(
+        kodo_channel::memory::decode::<(Vec<()>, kodo_sys::port_guard::Restrictions)>(list)
+            .unwrap()
+            .0
+            .is_empty()
+    );
     let admin = &sent.admin;
     let Some((relay::FromNode::Setup, Some(setup))) = next(admin) else {
         panic!("no new settings")

@@ -33,6 +33,7 @@ use kodo_node::io::{ActError, Action, Exit, ProbeError, ServiceId, Token};
 use kodo_processes::Process;
 use kodo_processes::svc::{FromSvc, ServiceSetup, ToSvc};
 use kodo_sys::poll::{Interest, Poller, Ready};
+use kodo_sys::port_guard::{Guard, Restrictions};
 use kodo_sys::process::{self, Ended};
 use kodo_sys::ready::Listener;
 use kodo_sys::signal::{Signal, SignalFd};
@@ -48,6 +49,7 @@ use self::talk::Closed;
 use super::exit;
 
 const SIGKILL: i32 = 9;
+const EPERM: i32 = 1;
 /// Interval of looks at the clock, while there are runs or jobs.
 const TICK: Duration = Duration::from_secs(1);
 
@@ -79,6 +81,8 @@ struct Helper {
     poller: Poller,
     signals: SignalFd,
     tree: Tree,
+    /// Attached with the first service.
+    ports: Option<Guard>,
     services: Vec<Service>,
     children: [OwnChild; Process::ALL.len()],
     rooms: Rooms,
@@ -101,6 +105,7 @@ impl Helper {
             poller,
             signals,
             tree,
+            ports: None,
             services: Vec::new(),
             children: Process::ALL.map(OwnChild::new),
             rooms: Rooms::default(),
@@ -174,7 +179,8 @@ impl Helper {
             }
             ToSvc::Setup => {
                 let memory = descriptor.ok_or(std::io::ErrorKind::InvalidInput)?;
-                let services: Vec<Option<ServiceSetup>> = kodo_channel::memory::decode(memory)?;
+                let (services, restrictions): (Vec<Option<ServiceSetup>>, _) =
+                    kodo_channel::memory::decode(memory)?;
                 self.set_jobs(&services)?;
                 let mut failure = self.tree.prepare().err();
                 for (number, setup) in services.into_iter().enumerate() {
@@ -193,6 +199,14 @@ impl Helper {
                         }
                     }
                 }
+                let unguarded =
+                    self.restrict_ports(&restrictions).err().map(|error| error.to_string());
+                self.ports.take_if(|_| unguarded.is_some());
+                self.pid1.send(&FromSvc::Fault(
+                    Reason::Setup,
+                    "the restriction of services' ports".into(),
+                    unguarded,
+                ))?;
                 let cause = failure.map(|error| error.to_string());
                 self.pid1.send(&FromSvc::Fault(
                     Reason::Setup,
@@ -266,6 +280,17 @@ impl Helper {
         }
     }
 
+    fn restrict_ports(&mut self, restrictions: &Restrictions) -> Result<()> {
+        let guard = match &mut self.ports {
+            Some(guard) => guard,
+            None if self.services.is_empty() => return Ok(()),
+            None => self.ports.insert(Guard::attach(&std::fs::File::open(self.tree.services())?)?),
+        };
+        let grants =
+            self.services.iter().map(|service| (&service.cgroup.directory, &service.setup.ports));
+        guard.set(restrictions, &Vec::from_iter(grants))
+    }
+
     fn send_to_examiner(&self, task: Task) -> Result<()> {
         let examiner = self.examiner.as_ref();
         examiner.map_or(Ok(()), |examiner| examiner.send(task).map_err(std::io::Error::other))
@@ -310,6 +335,12 @@ impl Helper {
             Action::Spawn(..) if service.is_exiting => {
                 service.next = Some((token, action.clone()));
                 return Ok(());
+            }
+            // It would be public.
+            Action::Spawn(..)
+                if self.ports.is_none() && !service.setup.ports.private.is_empty() =>
+            {
+                Err(ActError::Errno(EPERM))
             }
             Action::Spawn(_, reason) => match service.spawn(token, *reason) {
                 Ok(true) => {

@@ -131,19 +131,22 @@ impl Helper {
     }
 
     fn spawn_run(
-        &self,
+        &mut self,
         id: ServiceId,
         command: &[String],
         event: &str,
         descriptors: &[Give<'_>],
     ) -> Result<Child> {
-        let service = self.service(id);
+        let service = &self.services[usize::from(id.0)];
         if service.presence == Presence::Absent || service.setup.root.is_none() {
             return Err(std::io::Error::other(
                 "the service has no root file system on this node now",
             ));
         }
         let cgroup = self.tree.make_for_runs(&service.setup.name, service.setup.bounds)?;
+        if let Some(ports) = &mut self.ports {
+            ports.grant(&cgroup.directory, &service.setup.ports)?;
+        }
         let child = service.run_once(command, event, &cgroup, descriptors)?;
         self.poller.add(&child.pidfd, KEY_ENDED, Interest::Read)?;
         Ok(child)
@@ -161,7 +164,7 @@ impl Helper {
     }
 
     /// Starts an operator's command. Also returns the other ends of its three standard descriptors.
-    fn start_command(&self, id: ServiceId, words: &[String]) -> Result<(Child, [OwnedFd; 3])> {
+    fn start_command(&mut self, id: ServiceId, words: &[String]) -> Result<(Child, [OwnedFd; 3])> {
         let pipe = || process::blocking_pipe(self.service(id).setup.identity.user);
         let (input, output, errors) = (pipe()?, pipe()?, pipe()?);
         let child = self.spawn_run(

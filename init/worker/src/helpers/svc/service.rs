@@ -177,9 +177,9 @@ impl Service {
         let mut why = vec![format!("KODO_EVENT={}", word(reason))];
         let listener = match self.setup.notifies {
             true => {
-                let name = format!("kodo/ready/{}", self.setup.name);
+                let (listener, name) = Listener::bind()?;
                 why.push(format!("{}=@{name}", ready::VARIABLE));
-                Some(Listener::bind(&name)?)
+                Some(listener)
             }
             false => None,
         };
@@ -249,7 +249,9 @@ impl Service {
         environment.extend_from_slice(why);
         let root = self.setup.root.as_ref();
         match root {
-            Some(root) => environment.extend_from_slice(&root.environment),
+            Some(root) => {
+                environment.extend(root.environment.iter().map(|pair| pair.expose().to_owned()))
+            }
             None => environment.push("PATH=/".to_owned()),
         }
         let home = root.map(|root| Root {
@@ -293,7 +295,7 @@ impl Service {
                 },
                 network: true,
                 files: self.setup.open_files,
-                // The same as its cgroup allows. No other service has this user.
+                // The same as its cgroup allows.
                 processes: u64::from(self.setup.bounds.pids),
                 filter: self.setup.filter.as_deref().map(filter).transpose()?,
             }),

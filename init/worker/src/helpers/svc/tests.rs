@@ -75,6 +75,7 @@ fn bench_of(script: &str, edit: impl FnOnce(&mut ServiceSetup), test: impl FnOnc
         identity: Identity { user: 4711, group: 33, groups: vec![44] },
         filter: None,
         low_port: false,
+        ports: Default::default(),
         node: "node1".into(),
         bounds: Bounds { memory: Some(32 << 20), pids: 64, cpu: Some(50) },
         stop_signal: Signal::Usr1,
@@ -89,7 +90,11 @@ fn bench_of(script: &str, edit: impl FnOnce(&mut ServiceSetup), test: impl FnOnc
     edit(&mut setup);
     let observer = ToSvc::Observer(kodo_processes::Process::Admin);
     bench.link.send_with(&observer, Some(kodo_sys::AsFd::as_fd(&output))).unwrap();
-    let services = kodo_channel::memory::encode(&vec![Some(setup)]).unwrap();
+    let services = kodo_channel::memory::encode(&(
+        vec![Some(setup)],
+        kodo_sys::port_guard::Restrictions::default(),
+    ))
+    .unwrap();
     bench.link.send_with(&ToSvc::Setup, Some(kodo_sys::AsFd::as_fd(&services))).unwrap();
     test(&mut bench);
     bench.send_request(&ToSvc::Act(Token(999), Action::Kill(WEB)));

@@ -50,7 +50,7 @@ pub(crate) fn child(mut parent: Link) -> Result<()> {
     let ((ask, asked), mut requests) = (std::sync::mpsc::channel(), parent.try_clone()?);
     std::thread::Builder::new().spawn(move || {
         while requests
-            .expect::<(Round, Vec<String>)>()
+            .expect::<(Round, Vec<kodo_settings::Secret>)>()
             .is_ok_and(|(round, _)| ask.send(round).is_ok())
         {}
     })?;

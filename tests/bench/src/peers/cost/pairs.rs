@@ -9,7 +9,8 @@ use super::super::wrk::Manner::{self, Close, KeepAlive};
 use super::super::{Result, balancer, image, rows};
 
 /// The names of the pairs.
-pub const PAIRS: [&str; 7] = ["web", "builtin", "table", "cores", "cores-two-lans", "proxy", "nat"];
+pub const PAIRS: [&str; 8] =
+    ["web", "hardened", "builtin", "table", "cores", "cores-two-lans", "proxy", "nat"];
 
 const BALANCER: &str = r#"[[balancer]]
 name = "direct"
@@ -84,6 +85,13 @@ impl Pair {
             ],
         };
         match name {
+            "hardened" => Pair {
+                cluster: web.cluster.changed().with(&[(
+                    "[cluster]\n",
+                    "[cluster]\nkernel_parameters = [\"pti=on\", \"init_on_free=1\"]\n",
+                )]),
+                ..web
+            },
             "builtin" => Pair {
                 cluster: PAIR
                     .with([&rows::KODO[..3], &rows::KODO[4..], &[NGINX_PAGE]].concat().leak()),

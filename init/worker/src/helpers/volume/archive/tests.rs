@@ -81,6 +81,12 @@ impl Operator {
         let step = Step { number: self.number, stage: stage.clone() };
         let sealed = request.seal(&KEY, serial, [0; 12]).unwrap();
         let answer = self.session.exchange(&step, sealed.clone()).unwrap();
+        assert!(
+            [&sealed, &answer]
+                .iter()
+                .all(|bytes| !bytes.windows(8).any(|part| part == b"db/table")),
+            "a name in clear text"
+        );
         assert_eq!(self.session.exchange(&step, sealed).unwrap(), answer);
         Answer::open(answer, &KEY, serial).unwrap()
     }

@@ -279,7 +279,11 @@ impl Mirror {
         let secrets = self.volume.node.secrets().replication.clone();
         let turn = (refusals >> u8::from(self.setup.first)) % secrets.len().max(1);
         let discards = self.state().discards.is_some();
-        self.drbd.connect(&self.setup, secrets.get(turn).ok_or("there is no key")?, discards)
+        self.drbd.connect(
+            &self.setup,
+            secrets.get(turn).ok_or("there is no key")?.expose(),
+            discards,
+        )
     }
 
     /// Returns whether the file system should grow.

@@ -1,0 +1,129 @@
+//! Reports what other hosts and services can reach: replication on a LAN, shared users, and private services
+//! that need more than loopback.
+
+use core::ops::Range;
+
+use crate::cluster::{Cluster, Member, NicRole, Recipe, Service, User};
+use crate::diagnostic::Sink;
+use crate::shared::resources::Resources;
+
+/// The places of the names of all services and volumes.
+pub(super) struct Places {
+    services: Vec<Range<usize>>,
+    volumes: Vec<Range<usize>>,
+}
+
+impl Places {
+    pub(super) fn of(all: &Resources) -> Places {
+        let names = |count, member: fn(usize) -> Member| {
+            (0..count).map(|at| all.name(member(at)).span()).collect()
+        };
+        Places {
+            services: names(all.services.len(), Member::Service),
+            volumes: names(all.volumes.len(), Member::Volume),
+        }
+    }
+}
+
+pub(super) fn validate(sink: &mut Sink<'_>, cluster: &Cluster, places: &Places) {
+    for (at, place) in places.volumes.iter().enumerate() {
+        mirror(sink, cluster, at, place);
+    }
+    for (service, place) in cluster.services.iter().zip(&places.services) {
+        if service.private {
+            private(sink, cluster, service, place);
+        }
+        replicated_database(sink, cluster, service, place);
+        shared_user(sink, cluster, service, place);
+    }
+}
+
+fn mirror(sink: &mut Sink<'_>, cluster: &Cluster, at: usize, place: &Range<usize>) {
+    let (volume, name) = (&cluster.volumes[at], &cluster.volumes[at].name);
+    let way = cluster.copies(at).flat_map(|node| cluster.replications(at, node)).next();
+    let Some(way) = way.filter(|way| volume.is_mirrored() && way.lan.is_some()) else { return };
+    let (when, help) = match (way.crossover, volume.lan_fallback) {
+        (Some(_), false) => return,
+        (Some(_), true) => (
+            " while the crossover is down",
+            "if the LAN is not trusted, write `lan_fallback = false`",
+        ),
+        (None, true) => (
+            "",
+            "if the LAN is not trusted, add a crossover with addresses, and write `lan_fallback = false`",
+        ),
+        (None, false) => {
+            sink.error(
+                place,
+                format!("`{name}` has `lan_fallback = false`, but only the LAN can mirror it"),
+            )
+            .help("give both nodes a crossover with addresses, or remove `lan_fallback`");
+            return;
+        }
+    };
+    sink.note(
+        place,
+        format!("hosts on the LAN can read and alter the replication of `{name}`{when}"),
+    )
+    .because("DRBD authenticates only its login")
+    .help(help);
+}
+
+fn private(sink: &mut Sink<'_>, cluster: &Cluster, service: &Service, place: &Range<usize>) {
+    let nodes = cluster.nodes.iter().flat_map(|node| &node.nics).flat_map(|nic| &nic.addresses);
+    let own = Vec::from_iter(nodes.chain(cluster.vip_addresses()).map(|cidr| cidr.address));
+    let mut servers =
+        cluster.proxies.iter().flat_map(|proxy| &proxy.routes).flat_map(|route| &route.servers);
+    let why = if service.promotable {
+        "its instances on other nodes must reach it"
+    } else if servers.any(|server| {
+        own.contains(&server.address.ip())
+            && service.ports().any(|port| port == server.address.port())
+    }) {
+        "a proxy reaches it at an address other than loopback"
+    } else {
+        return;
+    };
+    sink.error(place, format!("`{}` cannot be private", service.name))
+        .because(why)
+        .help("remove `private`; with `[filter]`, `from` limits its clients");
+}
+
+fn replicated_database(
+    sink: &mut Sink<'_>,
+    cluster: &Cluster,
+    service: &Service,
+    place: &Range<usize>,
+) {
+    let root =
+        service.kind.root().filter(|root| root.recipe == Some(Recipe::Ready("postgresql".into())));
+    let Some(nodes) = root.and_then(|root| root.agent.as_ref()?.parameters.get("nodes")) else {
+        return;
+    };
+    let mut lan = cluster
+        .nodes
+        .iter()
+        .flat_map(|node| Cluster::ports(node, NicRole::Lan))
+        .flat_map(|(_, nic)| &nic.addresses);
+    if lan.any(|cidr| nodes.expose().split(',').any(|node| node.trim().parse() == Ok(cidr.address)))
+    {
+        sink.note(place, format!("hosts on the LAN can read and alter the replication of `{}`", service.name))
+            .because("it is not encrypted; with Debian 12, a host that poses as a node also gets the password")
+            .help("if the LAN is not trusted, write the crossover's addresses in `nodes`");
+    }
+}
+
+fn shared_user(sink: &mut Sink<'_>, cluster: &Cluster, service: &Service, place: &Range<usize>) {
+    fn user(service: &Service) -> Option<&User> {
+        service.kind.root().filter(|_| service.proxies_of.is_none())?.user.as_ref()
+    }
+    let mut earlier = cluster.services.iter().take_while(|other| other.name != service.name);
+    if let Some(other) = earlier.find(|other| user(other).is_some() && user(other) == user(service))
+    {
+        sink.note(place, format!("`{}` and `{}` run as the same user", other.name, service.name))
+            .because(
+                "they share its limit of processes, and own each other's files on a common volume",
+            )
+            .help("unless they belong to one application, give each its own `user`");
+    }
+}

@@ -1,0 +1,167 @@
+//! Hides what may be a secret in a cluster file. The file has mistakes, so this does not parse it.
+
+/// The longest run of hex digits that is shown.
+const HEX_SHOWN: usize = 31;
+/// The shortest part of a secret that is removed from a message.
+const SHORTEST: usize = 4;
+
+/// Whether a key or variable with this name holds a secret.
+pub(crate) fn is_secret_name(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    let is_place = ["file", "path", "url", "dir"].iter().any(|end| name.ends_with(end));
+    !is_place && ["pass", "pasw", "pwd", "secret"].iter().any(|part| name.contains(part))
+}
+
+/// Whether this is `environment` or `parameters`, perhaps misspelt. All their values are hidden.
+fn has_variables(name: &str) -> bool {
+    let name = name.to_ascii_lowercase();
+    (name.starts_with("env") || name.starts_with("param")) && !name.ends_with("file")
+}
+
+fn is_name(c: char) -> bool {
+    c.is_ascii_alphanumeric() || c == '_' || c == '-'
+}
+
+/// The length of the name and the `=` with which a text begins, if it does.
+fn assignment(text: &str) -> Option<usize> {
+    let (name, _) = text.split_once(|c| !is_name(c) && !c.is_whitespace() && c != '.')?;
+    text[name.len()..].starts_with('=').then_some(name.len() + 1)
+}
+
+/// Where the first secret value of a line begins.
+fn value_start(line: &str) -> Option<usize> {
+    let mut at = 0;
+    line.split_inclusive(|c| !is_name(c)).find_map(|part| {
+        let name = part.trim_end_matches(|c| !is_name(c));
+        let (before, end) = (&line[..at], at + name.len());
+        at += part.len();
+        // Most of these keys exist only with `_file`, and are written so by mistake.
+        let is_secret = is_secret_name(name)
+            || has_variables(name)
+            || matches!(
+                name.trim_end_matches('s'),
+                "key" | "token" | "community" | "eab_key" | "url"
+            );
+        let rest = line[end..].trim_start_matches(['"', '\'']);
+        let is_key = before.trim_matches([' ', '\t', '-', '"', '\'']).is_empty()
+            || (before.contains('{') && before.trim().ends_with(['{', ',']));
+        let after_sign = || Some(line.len() - rest.len() + assignment(rest)?);
+        is_secret.then(|| after_sign().or(is_key.then_some(end)))?
+    })
+}
+
+/// The position in a value, which may span lines.
+#[derive(Default)]
+struct Value {
+    quote: Option<&'static str>,
+    depth: usize,
+    /// The last line lacked its closing quote.
+    is_broken: bool,
+}
+
+impl Value {
+    /// Appends the rest of a line, with only its punctuation, its comment and the names of variables.
+    fn hide(&mut self, mut rest: &str, out: &mut String) {
+        while let Some(next) = rest.chars().next() {
+            let (length, is_shown) = match (self.quote, next) {
+                (Some(quote), _) if rest.starts_with(quote) => {
+                    self.quote = None;
+                    (quote.len(), true)
+                }
+                (Some(_), '\\') if rest[1..].starts_with(['"', '\\']) => (2, false),
+                (None, '"' | '\'') => {
+                    self.quote = ["\"\"\"", "'''", "\"", "'"]
+                        .into_iter()
+                        .find(|quote| rest.starts_with(quote));
+                    (self.quote.map_or(1, str::len), true)
+                }
+                (None, ' ') if rest.starts_with(" # ") => (rest.len(), true),
+                (None, '{' | '[' | ',') => {
+                    self.depth += usize::from(next != ',');
+                    (1 + assignment(&rest[1..]).unwrap_or(0), true)
+                }
+                (None, '}' | ']') => {
+                    self.depth = self.depth.saturating_sub(1);
+                    (1, true)
+                }
+                _ => (next.len_utf8(), next.is_whitespace() || "“”„‘’".contains(next)),
+            };
+            if is_shown {
+                out.push_str(&rest[..length]);
+            } else {
+                out.push_str(&"x".repeat(length));
+            }
+            rest = &rest[length..];
+        }
+        // A pasted value may be broken into two lines.
+        self.is_broken = self.quote.take_if(|quote| quote.len() == 1).is_some() && !self.is_broken;
+    }
+}
+
+/// Replaces each byte that may belong to a secret by `x`.
+#[must_use]
+pub fn without_secrets(text: &str) -> String {
+    let (mut out, mut value, mut is_in_variables) = (String::new(), Value::default(), false);
+    for line in text.split_inclusive('\n') {
+        let start = if value.quote.is_some() {
+            0
+        } else if let Some(header) = line.trim_start().strip_prefix('[') {
+            let mut names = header.split(']').take(1).flat_map(|path| path.split(|c| !is_name(c)));
+            (is_in_variables, value.depth) = (names.any(has_variables), 0);
+            line.find(']').filter(|_| line.contains('=')).unwrap_or(line.len())
+        } else if is_in_variables || value.depth > 0 || value.is_broken {
+            assignment(line).unwrap_or(0)
+        } else {
+            value_start(line).unwrap_or(line.len())
+        };
+        out.push_str(&line[..start]);
+        value.hide(&line[start..], &mut out);
+    }
+    replace_runs(&out, |c| c.is_ascii_hexdigit(), |run| run.len() > HEX_SHOWN)
+}
+
+/// Removes from a message the words that only the `original` of a text has, and not its `shown` form.
+pub(super) fn scrub(message: &str, original: &str, shown: &str) -> String {
+    let has =
+        |text: &str, word: &str| text.split(|c: char| !c.is_alphanumeric()).any(|own| own == word);
+    replace_runs(message, char::is_alphanumeric, |word| {
+        word.len() >= SHORTEST && has(original, word) && !has(shown, word)
+    })
+}
+
+fn replace_runs(text: &str, is_part: fn(char) -> bool, is_hidden: impl Fn(&str) -> bool) -> String {
+    let replace = |part: &str| {
+        let run = part.trim_end_matches(|c| !is_part(c));
+        if is_hidden(run) { "x".repeat(run.len()) + &part[run.len()..] } else { part.to_owned() }
+    };
+    text.split_inclusive(|c| !is_part(c)).map(replace).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn values_are_hidden_and_their_syntax_is_not() {
+        for (text, shown) in [
+            ("password = \"é 1\" # note\nuser = \"a\"", "password = \"xx x\" # note\nuser = \"a\""),
+            ("{ passwd='a' }", "{ passwd='x' }"),
+            ("password: abc", "passwordx xxx"),
+            (
+                "enviroment = { A = \"b,c=d\",\n E = 12 }\nport = 1",
+                "enviroment = { A = \"xxxxx\",\n E = xx }\nport = 1",
+            ),
+            ("environment.A = \"\"\"\n[b]\"\"\"", "environment.A = \"\"\"\nxxx\"\"\""),
+            (
+                "[service.environment]\nA = b\n[[vip]]\nc = d",
+                "[service.environment]\nA = x\n[[vip]]\nc = d",
+            ),
+            (&"0f".repeat(32), &"x".repeat(64)),
+        ] {
+            assert_eq!(without_secrets(text), shown);
+        }
+        for plain in ["password_file = \"a\"", "# it passes", "mac = \"52:54:00:00:01:01\""] {
+            assert_eq!(without_secrets(plain), plain);
+        }
+    }
+}

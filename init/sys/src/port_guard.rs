@@ -1,0 +1,136 @@
+//! Limits the ports that the processes below a cgroup may bind, connect to, or send datagrams to.
+//!
+//! BPF programs run at these system calls, and at no packet. Landlock knows neither UDP nor addresses, and
+//! nftables cannot refuse a `bind`.
+
+mod program;
+
+use std::collections::BTreeSet;
+use std::fs::File;
+use std::net::IpAddr;
+use std::os::fd::{AsFd, AsRawFd, OwnedFd};
+use std::os::unix::fs::MetadataExt as _;
+
+use serde::{Deserialize, Serialize};
+
+use self::program::{Entry, List};
+use crate::{Result, bpf};
+
+/// More entries than the largest cluster file causes.
+const ENTRIES: u32 = 1 << 20;
+
+/// A port of one protocol.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Port {
+    /// Of stream sockets.
+    Tcp(u16),
+    /// Of datagram sockets.
+    Udp(u16),
+}
+
+/// What a process does with a port.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Use {
+    /// Binds it at this address, or at any.
+    Bind(Port, Option<IpAddr>),
+    /// Connects or sends to it, at one of the [`Restrictions::networks`].
+    Reach(Port),
+}
+
+/// What is refused to every process without a [`Grant`] for it.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Restrictions {
+    /// A `bind` fails with `EADDRINUSE`, and the other calls with `EPERM`.
+    pub uses: Vec<Use>,
+    /// Addresses and their prefix lengths.
+    pub networks: Vec<(IpAddr, u8)>,
+}
+
+/// The exceptions for one cgroup.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Grant {
+    /// What its processes may do nevertheless.
+    pub uses: Vec<Use>,
+    /// Ports whose sockets receive only through the loopback interface, whatever address they bind.
+    pub private: Vec<Port>,
+}
+
+/// The attached programs and their table. Dropping it lifts all restrictions.
+#[derive(Debug)]
+pub struct Guard {
+    map: OwnedFd,
+    entries: BTreeSet<Entry>,
+    _links: Vec<OwnedFd>,
+}
+
+impl Grant {
+    fn entries(&self, cgroup: &File) -> Result<Vec<Entry>> {
+        let id = cgroup.metadata()?.ino();
+        let private =
+            self.private.iter().map(|port| Entry::new(id, List::Private, Some(*port), None));
+        Ok(self.uses.iter().map(|granted| granted.entry(id)).chain(private).collect())
+    }
+}
+
+impl Use {
+    fn entry(self, cgroup: u64) -> Entry {
+        match self {
+            Use::Bind(port, address) => {
+                Entry::new(cgroup, List::Bind, Some(port), address.map(|address| (address, 128)))
+            }
+            Use::Reach(port) => Entry::new(cgroup, List::Reach, Some(port), None),
+        }
+    }
+}
+
+impl Guard {
+    /// Guards the directory of a cgroup and all below it. Nothing is refused yet.
+    pub fn attach(cgroup: &File) -> Result<Guard> {
+        let map = bpf::map(bpf::Map {
+            kind: bpf::PREFIXES,
+            key: Entry::BYTES,
+            value: 1,
+            entries: ENTRIES,
+            flags: bpf::GROWING,
+        })?;
+        let links = program::all(map.as_raw_fd())
+            .map(|(hook, code)| bpf::intercept(cgroup.as_fd(), hook, &code));
+        Ok(Guard { _links: links.collect::<Result<_>>()?, map, entries: BTreeSet::new() })
+    }
+
+    /// Replaces the restrictions and all grants. Sockets that are bound or connected stay so.
+    pub fn set(&mut self, restrictions: &Restrictions, grants: &[(&File, &Grant)]) -> Result<()> {
+        let mut wanted = Vec::new();
+        for (cgroup, grant) in grants {
+            wanted.extend(grant.entries(cgroup)?);
+        }
+        wanted.extend(restrictions.uses.iter().map(|refused| refused.entry(Entry::EVERYONE)));
+        wanted.extend(
+            restrictions
+                .networks
+                .iter()
+                .map(|network| Entry::new(Entry::EVERYONE, List::Networks, None, Some(*network))),
+        );
+        self.insert(&wanted)?;
+        for stale in &self.entries - &BTreeSet::from_iter(wanted) {
+            bpf::remove(self.map.as_fd(), &stale.0)?;
+            self.entries.remove(&stale);
+        }
+        Ok(())
+    }
+
+    /// Adds the grant of another cgroup, until the next [`Guard::set`].
+    pub fn grant(&mut self, cgroup: &File, grant: &Grant) -> Result<()> {
+        self.insert(&grant.entries(cgroup)?)
+    }
+
+    fn insert(&mut self, entries: &[Entry]) -> Result<()> {
+        for entry in entries {
+            if !self.entries.contains(entry) {
+                bpf::update(self.map.as_fd(), &entry.0, &[0])?;
+                self.entries.insert(entry.clone());
+            }
+        }
+        Ok(())
+    }
+}

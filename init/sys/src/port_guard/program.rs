@@ -1,0 +1,163 @@
+//! The guard's programs, and the keys that they look up.
+//!
+//! ```text
+//! prefix length 4 | cgroup 8 | list 1 | socket type 1 | port 2 | IPv6 or IPv4-mapped address 16
+//! ```
+
+use std::net::IpAddr;
+
+use super::Port;
+use crate::bpf::code::Register::{R0, R1, R2, R3, R4, R5, R6, R7, R10};
+use crate::bpf::code::{Code, Function, Instruction, Label, Size, When};
+
+/// The lists that share the table.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum List {
+    Networks,
+    Bind,
+    Reach,
+    Private,
+}
+
+/// One key of the table.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Entry(pub(super) Vec<u8>);
+
+/// Bits between the prefix length and the address.
+const HEAD: i32 = 96;
+
+impl Entry {
+    pub(super) const BYTES: u32 = 32;
+    /// In the place of a cgroup's id.
+    pub(super) const EVERYONE: u64 = 0;
+
+    /// Without a network, it matches every address.
+    pub(super) fn new(
+        cgroup: u64,
+        list: List,
+        port: Option<Port>,
+        network: Option<(IpAddr, u8)>,
+    ) -> Entry {
+        // `SOCK_STREAM` and `SOCK_DGRAM`.
+        let (kind, port) = match port {
+            None => (0, 0),
+            Some(Port::Tcp(port)) => (1, port),
+            Some(Port::Udp(port)) => (2, port),
+        };
+        let (address, length) = match network {
+            None => ([0; 16], 0),
+            Some((IpAddr::V4(address), length)) => {
+                (address.to_ipv6_mapped().octets(), 96 + length.min(32))
+            }
+            Some((IpAddr::V6(address), length)) => (address.octets(), length),
+        };
+        let bits = (HEAD + i32::from(length)).to_ne_bytes();
+        Entry(
+            [&bits[..], &cgroup.to_ne_bytes(), &[list as u8, kind], &port.to_be_bytes(), &address]
+                .concat(),
+        )
+    }
+}
+
+/// The places of the key's parts on the stack, and of a socket option's value.
+const KEY: i16 = -36;
+const CGROUP: i16 = -32;
+const LIST: i16 = -24;
+const KIND: i16 = -23;
+const PORT: i16 = -22;
+const ADDRESS: i16 = -20;
+const OPTION: i16 = -4;
+
+/// The offsets in `struct bpf_sock_addr`.
+const USER_IP4: i16 = 4;
+const USER_IP6: i16 = 8;
+const USER_PORT: i16 = 24;
+const TYPE: i16 = 32;
+
+/// The hooks of `bind`, `connect` and UDP's `sendmsg` for IPv4. The next number is that for IPv6.
+const HOOKS: [(u32, List); 3] = [(8, List::Bind), (10, List::Reach), (14, List::Reach)];
+const LOOPBACK: i32 = 1;
+
+/// Each hook with its program.
+pub(super) fn all(map: i32) -> impl Iterator<Item = (u32, Vec<Instruction>)> {
+    HOOKS.into_iter().flat_map(move |(hook, list)| {
+        [(hook, program(map, list, false)), (hook + 1, program(map, list, true))]
+    })
+}
+
+fn program(map: i32, list: List, is_ipv6: bool) -> Vec<Instruction> {
+    let mut code = Code::default();
+    let [granted, allow, refuse] = [(); 3].map(|()| code.label());
+    let unless_listed = |code: &mut Code, list: List, label: Label| {
+        code.store_value(Size::Byte, R10, LIST, list as i32);
+        code.map(R1, map);
+        code.copy(R2, R10);
+        code.add(R2, KEY.into());
+        code.call(Function::MapLookup);
+        code.go_if(R0, When::Equal, 0, label);
+    };
+    code.copy(R6, R1);
+    code.call(Function::Cgroup);
+    code.copy(R7, R0);
+    begin_key(&mut code, is_ipv6);
+    if list == List::Reach {
+        unless_listed(&mut code, List::Networks, allow);
+    }
+    copy_field(&mut code, TYPE, Size::Byte, KIND);
+    copy_field(&mut code, USER_PORT, Size::Half, PORT);
+    unless_listed(&mut code, list, granted);
+    code.store(Size::Double, R10, CGROUP, R7);
+    unless_listed(&mut code, list, refuse);
+
+    code.place(granted);
+    if list == List::Bind {
+        code.store(Size::Double, R10, CGROUP, R7);
+        unless_listed(&mut code, List::Private, allow);
+        bind_to_loopback(&mut code);
+        code.go_if(R0, When::NotEqual, 0, refuse);
+    }
+    code.place(allow);
+    code.answer(1);
+
+    code.place(refuse);
+    if list == List::Bind {
+        // As where the other service runs. `nginx -t` binds its ports, and ignores only this error.
+        code.set(R1, -libc::EADDRINUSE);
+        code.call(Function::SetError);
+    }
+    code.answer(0);
+    code.finish()
+}
+
+/// Writes a key with only the caller's address.
+fn begin_key(code: &mut Code, is_ipv6: bool) {
+    code.store_value(Size::Word, R10, KEY, HEAD + 128);
+    for at in [CGROUP, CGROUP + 8, CGROUP + 16] {
+        code.store_value(Size::Double, R10, at, 0);
+    }
+    if is_ipv6 {
+        for word in [0, 4, 8, 12] {
+            copy_field(code, USER_IP6 + word, Size::Word, ADDRESS + word);
+        }
+    } else {
+        code.store_value(Size::Half, R10, ADDRESS + 10, 0xffff);
+        copy_field(code, USER_IP4, Size::Word, ADDRESS + 12);
+    }
+}
+
+fn copy_field(code: &mut Code, field: i16, size: Size, place: i16) {
+    code.load(R1, Size::Word, R6, field);
+    code.store(size, R10, place, R1);
+}
+
+/// Fails for a socket that is bound to an interface already.
+fn bind_to_loopback(code: &mut Code) {
+    code.store_value(Size::Word, R10, OPTION, LOOPBACK);
+    code.copy(R1, R6);
+    code.set(R2, libc::SOL_SOCKET);
+    code.set(R3, libc::SO_BINDTOIFINDEX);
+    code.copy(R4, R10);
+    code.add(R4, OPTION.into());
+    code.set(R5, 4);
+    code.call(Function::SetOption);
+}
