@@ -91,7 +91,7 @@ pub(crate) fn run(asked: &Asked) -> Result<(), Error> {
         ))
     };
     let node = node.ok_or_else(unknown)?;
-    let Journey { port, rules, fate, text } =
+    let Journey { port, rules, fate, text, .. } =
         follow(&cluster, node, packet, asked.port.as_deref()).map_err(Error::Refused)?;
     let printed = |rule: &Rule| format!("{} {}", rule.matches, rule.action).trim().to_owned();
     if asked.json {

@@ -37,6 +37,7 @@ pub(crate) fn check(path: &Path) -> Result<(), Error> {
     say(&crate::secret_files::warn_of_readable(path, &cluster));
     crate::certificates::check(&cluster, path).map_err(Error::Refused)?;
     say(&warnings_of_haproxy_files(path, &cluster));
+    say(&warning_of_placeholders(path));
     say(&ends_of_support(&cluster));
     say(&format!("{}; file {:016x}\n", verdict(path, &cluster), cluster.file_hash()));
     Ok(())
@@ -47,6 +48,7 @@ pub(crate) fn check_without_secrets(path: &Path) -> Result<(), Error> {
     let (cluster, remarks, mut unread) = load_without_secrets(path)?;
     say(&remarks);
     say(&warnings_of_haproxy_files(path, &cluster));
+    say(&warning_of_placeholders(path));
     say(&ends_of_support(&cluster));
     unread.extend(cluster.proxies.iter().flat_map(|proxy| proxy.certificates.clone()));
     if !unread.is_empty() {
@@ -93,6 +95,19 @@ fn warnings_of_haproxy_files(path: &Path, cluster: &Cluster) -> String {
         }
     }
     warnings.concat()
+}
+
+/// A warning that lists the lines whose comment still marks a placeholder.
+fn warning_of_placeholders(path: &Path) -> String {
+    let text = text::read(path).unwrap_or_default();
+    let marked = (1..).zip(text.lines()).filter(|(_, line)| line.contains("# REPLACE"));
+    match marked.map(|(number, _)| number).join(", ") {
+        none if none.is_empty() => none,
+        lines => format!(
+            "{}: warning: these lines are still marked REPLACE: {lines}\n  try: enter your own values, and remove the marks\n",
+            path.display()
+        ),
+    }
 }
 
 /// A note for the suite, and for each database, whose support has ended or ends soon.

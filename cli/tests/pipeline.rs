@@ -176,3 +176,38 @@ fn virtual_machine_has_each_nic_once() {
     let (code, _, errors) = define("libvirt web.toml node1 --bridges br0");
     assert!(code == 1 && errors.contains("52:54:00:00:01:01, 52:54:00:00:01:02"), "{errors}");
 }
+
+#[test]
+fn check_warns_of_placeholders_and_of_routers_that_cannot_work() {
+    let home = tempfile::tempdir().unwrap();
+    let run = |text: &str, command| {
+        fs::write(home.path().join("c.toml"), text).unwrap();
+        let (_, printed, errors) = kodo(home.path(), command);
+        printed + &errors
+    };
+    let good = example("gateway");
+    let parted = good.replace("members = [\"outside\", \"inside\"]", "members = [\"outside\"]")
+        + "\n[[group]]\nname = 'second'\nmembers = ['inside']\nprefer = ['node1', 'node2']\n";
+    for (text, warning) in [
+        (format!("# REPLACE: this\n{good}"), "still marked REPLACE: 1\n"),
+        (
+            format!("{good}\n[[nat]]\nvip = 'outside'\nfrom = '192.168.0.18'\n"),
+            "own packets are not translated",
+        ),
+        (parted, "can move to different nodes"),
+    ] {
+        let output = run(&text, "check c.toml");
+        assert!(
+            output.contains(warning) && !run(&good, "check c.toml").contains(warning),
+            "{output}"
+        );
+    }
+    let api = [
+        "explain packet c.toml tcp 192.168.0.50 192.168.0.18:5580",
+        "explain packet c.toml tcp 192.168.0.50 192.168.0.33:5580",
+    ];
+    assert_eq!(
+        api.map(|command| run(&example("web"), command).contains("delivered to the API")),
+        [true, false]
+    );
+}

@@ -6,14 +6,15 @@
 //! and [`sections`] add balancers and proxies.
 
 mod balancing;
+mod check;
 mod filter;
+mod gateway;
 mod lists;
 mod network;
 mod notes;
 mod refused;
 mod render;
 mod sections;
-mod sites;
 mod timing;
 mod volumes;
 
@@ -22,14 +23,17 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::str::FromStr;
 
+pub(crate) use check::check;
 use kodo_engine::limits;
 use kodo_node::limits as node;
 use network::Network;
 pub(crate) use notes::comments;
 use refused::validate;
 
-use super::draft::{Draft, Fault, Group, Member, Note, Place, Weight};
+use crate::model::draft::{Draft, Fault, Group, Member, Note, Place, Weight};
 
+/// The source port of the connections that are followed through the result.
+const CLIENT_PORT: u16 = 50_000;
 /// Limit of addresses in `ping`.
 const PINGS: usize = kodo_netstack::limits::TARGETS;
 
@@ -50,7 +54,7 @@ impl FromStr for NodeOption {
         let (name, rest) = text.split_once('=').ok_or(form)?;
         let mut parts = rest.split(',');
         let (address, prefix) =
-            super::haresources::address(parts.next().unwrap_or("")).ok_or(form)?;
+            crate::model::network::address(parts.next().unwrap_or("")).ok_or(form)?;
         let macs: Vec<String> = parts.map(str::to_owned).collect();
         let is_byte = |byte: &str| byte.len() == 2 && u8::from_str_radix(byte, 16).is_ok();
         let sound = |mac: &String| mac.split(':').count() == 6 && mac.split(':').all(is_byte);
@@ -80,6 +84,7 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
             "split the cluster into smaller ones",
         ));
     }
+    gateway::add_vips(&mut draft, known);
     balancing::add_vips(&mut draft);
     drop_duplicates(&mut draft);
     drop_empty(&mut draft);
@@ -117,9 +122,9 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
     network::forward(&mut network, &mut draft);
     let network = &network;
     pingable(&mut draft, network);
-    sites::report_listeners(&mut draft, network);
+
     filter::add(&mut draft, network)?;
-    sites::report_local_servers(&mut draft, network);
+
     let tables = std::mem::take(&mut draft.tables);
     refused::udp_port(&mut draft, network);
     refused::pings(&mut draft, network);

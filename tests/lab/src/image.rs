@@ -93,6 +93,19 @@ pub const FROM_HEARTBEAT: Cluster = Cluster {
     ..Cluster::of("made-heartbeat-pair", None)
 };
 
+/// The import of a gateway whose uplink had no VIP.
+pub const FROM_GATEWAY: Cluster = Cluster {
+    imported: &[
+        "made-gateway/keepalived.conf",
+        "made-gateway/nftables.conf",
+        "--gateway=192.168.0.1",
+        "--machine=node1=192.168.0.18/24,52:54:00:00:01:01",
+        "--machine=node2=192.168.0.19/24,52:54:00:00:02:01",
+    ],
+    words: &[OPERATOR, ("192.168.0.3/24", "192.168.0.33/24")],
+    ..Cluster::of("made-gateway", None).serving(&[])
+};
+
 /// The import of a CIB of Heartbeat 2.
 pub const FROM_CIB: Cluster = Cluster {
     imported: &[

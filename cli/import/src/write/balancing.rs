@@ -3,13 +3,11 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::super::balancer::Forward;
-use super::super::draft::{Draft, Group, Member, Place, quoted};
-use super::super::network::Vip;
-use super::super::section::Section;
 use super::network::Net;
-
-const NO_VIP: &str = "no VIP that is imported has its address: add that to the cluster's old files";
+use crate::model::balancer::Forward;
+use crate::model::draft::{Draft, Group, Member, Place, quoted};
+use crate::model::network::Vip;
+use crate::model::section::Section;
 
 /// Makes a group of the services' addresses, unless other files define the VIPs. In that case, a
 /// service at another address never got clients, and is left out.
@@ -32,12 +30,8 @@ pub(super) fn add_vips(draft: &mut Draft) {
             draft.group(group);
         }
     }
-    for balancer in std::mem::take(&mut draft.balancers) {
-        match group_of(draft, balancer.address) {
-            Some(_) => draft.balancers.push(balancer),
-            None => draft.lost(&balancer.place, &balancer.was(), NO_VIP),
-        }
-    }
+    let vips = BTreeSet::from_iter(draft.vips().map(|vip| vip.address));
+    draft.balancers.retain(|balancer| vips.contains(&balancer.address));
     add_gateways(draft);
 }
 
@@ -104,9 +98,7 @@ pub(super) fn sections(draft: &mut Draft) -> Vec<Section> {
         let mut homes: Vec<&Vip> =
             vips.iter().filter(|vip| is_any || vip.address == address).collect();
         homes.dedup_by_key(|vip| &vip.name);
-        if homes.is_empty() {
-            draft.lost(&section.place, &section.was, NO_VIP);
-        }
+
         for home in homes {
             let mut keys = vec![("name", quoted(draft.fresh(&name))), ("vip", quoted(&home.name))];
             if !is_any && vips.iter().filter(|vip| vip.name == home.name).count() > 1 {

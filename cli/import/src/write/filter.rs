@@ -4,6 +4,7 @@
 //! [`nat`] the translations, and [`forwarded`] and [`listeners`] limit the ports that are open by themselves. A rule
 //! with a condition that a cluster file lacks is left out whole, and reported.
 
+mod flows;
 mod forwarded;
 mod interfaces;
 mod keys;
@@ -14,11 +15,11 @@ mod rules;
 use std::collections::BTreeSet;
 
 use super::network::Network;
-use crate::draft::{Draft, Fault, Place, Table, Weight, Words};
-use crate::firewall::flatten::Decision;
-use crate::firewall::packets::{Field, Packets, TooComplex};
-use crate::firewall::ranges::Ranges;
-use crate::firewall::{Chain, Hook, Rule, Verdict};
+use crate::model::draft::{Draft, Fault, Place, Table, Weight, Words};
+use crate::model::firewall::flatten::Decision;
+use crate::model::firewall::packets::{Field, Packets, TooComplex};
+use crate::model::firewall::ranges::Ranges;
+use crate::model::firewall::{Chain, Hook, Rule, Verdict};
 
 struct Writer<'a> {
     draft: &'a mut Draft,
@@ -59,6 +60,7 @@ impl Writer<'_> {
         self.write_rules(Hook::Input, &input);
         if self.draft.forwards.is_some() {
             let old = self.decisions(Hook::Forward, first)?;
+            self.record_flows(&old)?;
             let new = self.expressible_decisions(Hook::Forward, &old);
             let new = self.limit_forwarded_ports(&ports, &old, new)?;
             self.write_rules(Hook::Forward, &new);

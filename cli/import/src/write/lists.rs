@@ -4,9 +4,9 @@ use std::fmt::Write as _;
 
 use kodo_node::limits::{LIST, VIP_ADDRESSES, VIP_ADDRESSES_IPV6};
 
-use super::super::draft::{Draft, Member, listed, quoted};
-use super::super::network::Vip;
 use super::network::number;
+use crate::model::draft::{Draft, Member, listed, quoted};
+use crate::model::network::Vip;
 
 /// Fewer consecutive addresses than this are easier to read one by one.
 const RANGE_MIN: usize = 3;

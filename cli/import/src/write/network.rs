@@ -18,12 +18,12 @@ use kodo_config::cluster::Cidr;
 use kodo_engine::limits::PATHS;
 use kodo_node::limits::PORTS;
 
-use super::super::draft::{Draft, Place};
-use super::super::network::{Interface, NodeAddress, Route};
 use super::{Known, NodeOption};
+use crate::model::draft::{Draft, Place};
+use crate::model::network::{Interface, NodeAddress, Route};
 
 pub(super) use routes::{add_routes, forward};
-pub(super) use subnet::{Net, number};
+pub(super) use subnet::{Net, is_unicast, number};
 
 /// One port of every node.
 #[derive(Debug, Default)]
@@ -80,6 +80,7 @@ pub(super) struct Lan<'a> {
     pub(super) interface: Option<&'a Interface>,
     /// With those behind its routers.
     pub(super) networks: Vec<Cidr>,
+    pub(super) gateways: &'a [IpAddr],
 }
 
 /// The ports of the nodes. The LANs with VIPs come first.
@@ -114,7 +115,11 @@ impl Network {
         self.ports.iter().filter(|port| !port.crossover).map(|port| {
             let routed = port.routes.iter().filter_map(|route| route.to);
             let networks = port.nets.iter().map(|net| net.of).chain(routed).collect();
-            Lan { interface: port.interface.as_ref(), networks }
+            Lan {
+                interface: port.interface.as_ref(),
+                networks,
+                gateways: port.ends.first().map_or(&[], |end| &end.gateways),
+            }
         })
     }
 

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use super::super::draft::Note;
+use crate::model::draft::Note;
 
 /// Width of a comment in columns.
 const WIDTH: usize = 96;

@@ -2,11 +2,11 @@
 
 use kodo_config::{Cluster, Diagnostic, FileKind, Severity};
 
-use super::super::draft::{Draft, Group, Place, Table, Words};
-use super::super::time::Time;
 use super::network::Network;
 use super::render::render;
 use super::timing;
+use crate::model::draft::{Draft, Group, Place, Table, Words};
+use crate::model::time::Time;
 
 /// Deadtimes to try with a mirrored volume, whose writes block while a lost node is waited for.
 const SHORTER: [Time; 4] = [Time(20_000), Time(15_000), Time(10_000), Time(5_000)];
@@ -18,13 +18,16 @@ pub(super) fn validate(draft: &Draft, network: &Network) -> Result<(), String> {
 
 /// The checker's first error in a cluster file.
 pub(super) fn first_error(text: &str) -> Option<Diagnostic> {
+    parse(text).err()?.into_iter().find(|item| item.severity == Severity::Error)
+}
+
+pub(super) fn parse(text: &str) -> Result<Cluster, Vec<Diagnostic>> {
     // The operator writes the password files later.
     let load = |secret, name: &str| match secret {
         FileKind::Password => Ok("placeholder".to_owned()),
         _ => Err(format!("{name} is not read")),
     };
-    let items = Cluster::parse("cluster.toml", text, &load).err()?;
-    items.into_iter().find(|item| item.severity == Severity::Error)
+    Cluster::parse("cluster.toml", text, &load)
 }
 
 pub(super) fn refusal(why: &str) -> String {

@@ -6,14 +6,14 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use kodo_config::secrets::hex;
 
-use super::super::agents::{POSTGRESQL, database};
-use super::super::draft::{
-    Draft, Failback, Group, Machine, Member, Service, Words, listed, quoted,
-};
-use super::super::storage::Volume;
-use super::super::time::Time;
 use super::network::{self, Net, Network};
 use super::{lists, timing};
+use crate::model::agents::{POSTGRESQL, database};
+use crate::model::draft::{
+    Draft, Failback, Group, Machine, Member, Service, Words, listed, quoted,
+};
+use crate::model::storage::Volume;
+use crate::model::time::Time;
 
 /// Placeholders for keys. `kodo check` recognises them by their first words.
 const NO_KEY: &[u8; 32] = b"kodo import, not a key. Replace.";

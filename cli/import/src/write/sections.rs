@@ -2,12 +2,12 @@
 
 use std::fmt::Write as _;
 
-use super::super::agents::is_in;
-use super::super::draft::Draft;
-use super::super::section::Section;
 use super::network::Network;
 use super::refused::{first_error, refusal};
 use super::render::render;
+use crate::model::agents::is_in;
+use crate::model::draft::Draft;
+use crate::model::section::Section;
 
 /// Keys without which a table still serves the same clients.
 const OPTIONAL: &str =

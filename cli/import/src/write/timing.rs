@@ -2,8 +2,8 @@
 
 use kodo_engine::limits::BEATS_PER_DEADTIME;
 
-use super::super::draft::{Timing, Words};
-use super::super::time::Time;
+use crate::model::draft::{Timing, Words};
+use crate::model::time::Time;
 
 pub(super) const DEADTIME_MAX: Time = Time(600_000);
 /// Longest keepalive interval that suits a watchdog.

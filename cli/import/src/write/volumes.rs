@@ -1,11 +1,10 @@
 //! Completes the volumes: one for each group, mirrored or shared, with its nodes, its replication
 //! addresses and the database that needs it.
 
-use super::super::agents::database;
-use super::super::draft::{Draft, Group, Member, is_host, tidy};
-use super::super::drbd::Resource;
-use super::super::network::{Medium, NodeAddress, Traffic};
-use super::super::storage::{Mirror, Volume};
+use crate::model::agents::database;
+use crate::model::draft::{Draft, Group, Member, is_host, tidy};
+use crate::model::network::{Medium, NodeAddress, Traffic};
+use crate::model::storage::{Mirror, Resource, Volume};
 
 /// Where the database recipes keep their data.
 const DATA: &str = "/data";

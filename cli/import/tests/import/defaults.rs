@@ -73,5 +73,8 @@ fn drbd_may_know_the_nodes_by_shorter_names() {
 #[test]
 fn a_server_on_pounds_own_address_must_become_a_service() {
     let pound = "ListenHTTP\n Address 10.4.0.9\n Port 80\n Service\n BackEnd\n Address 10.4.0.9\n Port 3000\n End\n End\nEnd\n";
-    has(&notes_of(&[("pound.cfg", pound)])[0], &["it ran on Pound's own machine", "[[service]]"]);
+    has(
+        &notes_of(&[("pound.cfg", pound)])[0],
+        &["it ran on the old machine itself", "[[service]]"],
+    );
 }

@@ -14,6 +14,7 @@ mod pacemaker;
 mod pound;
 mod properties;
 mod recognition;
+mod results;
 mod samples;
 mod scripts;
 mod sites;

@@ -291,7 +291,7 @@ fn rules_about_several_resources_are_named_as_such() {
         );
         // Rules that no longer apply come before settings that are not needed.
         has(
-            &notes_of(&[("crm.txt", &text)])[0],
+            &notes_of(&[("crm.txt", &text)])[1],
             &["crm.txt:5: rsc_location l: resource sets and patterns are not supported"],
         );
     }

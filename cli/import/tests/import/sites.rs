@@ -256,7 +256,7 @@ fn a_server_on_an_old_machine_is_named_first() {
     );
     let notes = notes_of(&[("keepalived.conf", &pair), ("haproxy.cfg", HAPROXY)]);
     for (note, address) in notes.iter().zip(["10.4.0.21", "10.4.0.22"]) {
-        has(note, &[&format!("the server {address}: it ran on one of the old machines")]);
+        has(note, &[&format!("the server {address}:3306: it ran on one of the old machines")]);
     }
     lacks(&notes.concat(), &["the server 10.4.0.23"]);
 }

@@ -174,6 +174,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
                 .help("remove `clones`");
         }
         warnings::warn_of_fragile_gateways(sink, &cluster, &names);
+        warnings::warn_of_parting_routers(sink, &cluster, &names);
     }
     Some(cluster)
 }

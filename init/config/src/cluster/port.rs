@@ -113,7 +113,7 @@ impl Nic {
     pub const MTU: u16 = 1500;
 
     /// How late gigabit copper may report a broken link (`maxwait_timer`, IEEE 802.3 clause 40).
-    pub(crate) const LATE_CARRIER: core::time::Duration = core::time::Duration::from_millis(750);
+    pub const LATE_CARRIER: core::time::Duration = core::time::Duration::from_millis(750);
 
     /// The members of its bond, or its one NIC.
     #[must_use]

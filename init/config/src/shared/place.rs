@@ -97,7 +97,7 @@ pub(crate) struct AgentName {
 /// Whether this is a valid name for an agent or a provider.
 fn names_agent(part: &str) -> bool {
     let plain = |c: char| c.is_ascii_alphanumeric() || matches!(c, '-' | '_' | '.');
-    part.starts_with(|c: char| c.is_ascii_alphanumeric())
+    part.starts_with(|c: char| c.is_ascii_alphanumeric() || c == '_')
         && part.len() <= AGENT_MAX
         && part.chars().all(plain)
 }

@@ -96,8 +96,8 @@ fn server_with_many_devices_and_quirks() {
     // The BIOS does not try to boot from disks with these blocks. QEMU's pvscsi cannot work behind an IOMMU.
     const DEVICES: &str = "-smp 16 -m 768 -device intel-iommu -device sdhci-pci -device sd-card,drive=medium \
 -device megasas,id=raid -blockdev null-co,node-name=one,read-zeroes=on -device scsi-hd,bus=raid.0,drive=one \
--device pxb-pcie,id=direct,bus_nr=16,bypass_iommu=true -device pcie-root-port,id=slot,bus=direct \
--device pvscsi,id=paravirtual,bus=slot -blockdev null-co,node-name=two,read-zeroes=on -device scsi-hd,bus=paravirtual.0,drive=two \
+-device pxb-pcie,id=direct,bus_nr=16,bypass_iommu=true -device pcie-root-port,id=bridge,bus=direct \
+-device pvscsi,id=paravirtual,bus=bridge -blockdev null-co,node-name=two,read-zeroes=on -device scsi-hd,bus=paravirtual.0,drive=two \
 -global scsi-hd.logical_block_size=4096 -global scsi-hd.physical_block_size=4096";
     let cluster = alone().with(QUIRKS).changed();
     // The kernel refuses to load the driver with this value.

@@ -1,8 +1,10 @@
 //! Clusters from other programs' files: the output of `kodo import` boots and serves.
 
+use std::net::{TcpListener, TcpStream};
 use std::time::Duration;
 
-use kodo_tests_lab::{Cluster, FROM_CIB, FROM_HEARTBEAT, Story};
+use kodo_tests_lab::hosts::Host;
+use kodo_tests_lab::{Cluster, FROM_CIB, FROM_GATEWAY, FROM_HEARTBEAT, Story};
 
 /// Time of a takeover: deadtime (6 s), agreement, start of the service under emulation, and
 /// announcement.
@@ -29,4 +31,32 @@ fn takes_over(cluster: Cluster) {
     let outage = story.power_loss(&active, &standby, TAKEOVER);
     println!("imported: outage {outage:?}");
     story.end();
+}
+
+#[test]
+#[ignore = "long"]
+fn gateway_whose_uplink_had_no_vip_forwards_and_translates() {
+    let story = Story::sized(FROM_GATEWAY, MEMORY_MB);
+    let outside = Host::join(&story.lab, "lan", "outside", &["192.168.0.50/24"]);
+    let inside = Host::join(&story.lab, "lan2", "inside", &["10.1.0.21/24"]);
+    inside.ip("route add default via 10.1.0.1");
+    let [allowed, _denied] = [443, 80]
+        .map(|port| outside.enter(|| TcpListener::bind(("0.0.0.0", port))).expect("a free port"));
+    let story = story.up();
+    for node in ["node1", "node2"] {
+        story.holds(node, "office", Some(node), TAKEOVER);
+        let connect = |port| {
+            inside.enter(|| {
+                TcpStream::connect_timeout(
+                    &([192, 168, 0, 50], port).into(),
+                    Duration::from_secs(2),
+                )
+            })
+        };
+        let _open = story.waits("a connection", TAKEOVER, |_| connect(443).ok());
+        assert_eq!(allowed.accept().expect("its other end").1.ip(), story.vip());
+        assert!(connect(80).is_err());
+        story.lab.power_off(node).expect("power");
+    }
+    story.measured();
 }

@@ -2,11 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use super::super::network::Network;
-use crate::draft::{Draft, Place, Weight};
-use crate::firewall::packets::Field;
-use crate::firewall::ranges::Ranges;
-use crate::firewall::{Chain, Interfaces, Rule, Verdict};
+use crate::model::draft::{Draft, Place, Weight};
+use crate::model::firewall::packets::Field;
+use crate::model::firewall::ranges::Ranges;
+use crate::model::firewall::{Chain, Interfaces, Rule, Verdict};
+use crate::write::network::Network;
 
 /// Restricts each rule's packets to the LANs of the interfaces that it names. Returns the
 /// identities of the rules that name an interface outside the LANs, which need no further note.
@@ -88,7 +88,9 @@ fn report_non_lan_interface(draft: &mut Draft, network: &Network, rule: &Rule, n
         }
         _ => (
             Weight::Lost,
-            format!("{name} is not one of the cluster's LANs, which are the interfaces with a VIP"),
+            format!(
+                "{name} is not one of the cluster's LANs, which are the Ethernet interfaces with a VIP or routed traffic: if it is needed, add a `[[node.nic]]` and this rule"
+            ),
         ),
     };
     draft.say(weight, &rule.place, &rule.text, &why);

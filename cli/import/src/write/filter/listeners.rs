@@ -2,12 +2,12 @@
 
 use super::Writer;
 use super::forwarded::undecided;
-use crate::draft::Weight;
-use crate::firewall::flatten::{Decision, judge};
-use crate::firewall::packets::{Field, TCP, TooComplex, UDP, without};
-use crate::firewall::ranges::Ranges;
-use crate::firewall::{Hook, Rule, Verdict};
-use crate::site::Listener;
+use crate::model::behaviour::Listener;
+use crate::model::draft::Weight;
+use crate::model::firewall::flatten::{Decision, judge};
+use crate::model::firewall::packets::{Field, TCP, TooComplex, UDP, without};
+use crate::model::firewall::ranges::Ranges;
+use crate::model::firewall::{Hook, Rule, Verdict};
 
 impl Writer<'_> {
     /// Returns the `new` decisions with rules added, so that each listener admits the same clients
@@ -22,8 +22,13 @@ impl Writer<'_> {
             chain.scope(&Default::default())[Field::From].iter().collect::<Vec<_>>()
         });
         let known = self.packets(Hook::Input).with(Field::From, versions.collect());
-        for Listener { place, ports: (first, last), is_udp, is_listed, .. } in
-            std::mem::take(&mut self.draft.listeners)
+        for Listener { place, ports: (first, last), is_udp, is_listed, .. } in self
+            .draft
+            .behaviour
+            .listeners
+            .clone()
+            .into_iter()
+            .filter(|listener| listener.recipe.is_some() && listener.is_public())
         {
             let (protocol, name) = if is_udp { (UDP, "UDP") } else { (TCP, "TCP") };
             let all = known.with(Field::Protocol, Ranges::of([protocol]));

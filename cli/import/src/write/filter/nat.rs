@@ -6,12 +6,12 @@ use kodo_config::cluster::Endpoint;
 
 use super::forwarded::ForwardedPort;
 use super::{Writer, keys};
-use crate::draft::{Weight, Words, quoted};
-use crate::firewall::flatten::Decision;
-use crate::firewall::packets::{Field, Packets, TooComplex, common, overlap, without};
-use crate::firewall::ranges::{Ranges, number};
-use crate::firewall::{Hook, Rule, Verdict};
-use crate::network::Vip;
+use crate::model::draft::{Weight, Words, quoted};
+use crate::model::firewall::flatten::Decision;
+use crate::model::firewall::packets::{Field, Packets, TooComplex, common, overlap, without};
+use crate::model::firewall::ranges::{Ranges, number};
+use crate::model::firewall::{Hook, Rule, Verdict};
+use crate::model::network::Vip;
 
 /// The hosts that appear as a VIP on its LAN, towards some destinations.
 struct SourceNat {

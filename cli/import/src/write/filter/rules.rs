@@ -1,11 +1,11 @@
 //! Writes `[[filter.allow]]` and `[[filter.deny]]`.
 
 use super::{Writer, keys};
-use crate::draft::{Place, Weight, Words};
-use crate::firewall::flatten::Decision;
-use crate::firewall::packets::{Field, Packets, TCP, TooComplex, common, overlap, without};
-use crate::firewall::ranges::Ranges;
-use crate::firewall::{Chain, Hook, Rule, Verdict};
+use crate::model::draft::{Place, Weight, Words};
+use crate::model::firewall::flatten::Decision;
+use crate::model::firewall::packets::{Field, Packets, TCP, TooComplex, common, overlap, without};
+use crate::model::firewall::ranges::Ranges;
+use crate::model::firewall::{Chain, Hook, Rule, Verdict};
 
 const VRRP: u128 = 112;
 const API_PORT: u128 = 5580;
@@ -94,7 +94,7 @@ impl Writer<'_> {
             Hook::Input => {
                 "every host reaches ICMP, the API, and the ports of proxies, balancers and services other than HAProxy, nginx and Unbound: limit that by `from` and `admin_from`"
             }
-            _ if chain.drops && !chain.leads_to(self.chains, is_stateful) => {
+            _ if chain.drops && !chain.all_rules(self.chains).into_iter().any(is_stateful) => {
                 "answers of allowed connections always pass"
             }
             _ => return,

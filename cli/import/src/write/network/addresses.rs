@@ -6,8 +6,8 @@ use std::net::IpAddr;
 use kodo_config::cluster::Cidr;
 use kodo_netstack::limits::ADDRESSES;
 
-use super::super::super::draft::Draft;
 use super::{End, Net, Network, Port};
+use crate::model::draft::Draft;
 
 const PLACEHOLDER: &str = "the node's own address";
 const OWNER: &str = "which node has this address";

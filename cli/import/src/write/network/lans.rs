@@ -2,11 +2,11 @@
 
 use std::net::IpAddr;
 
-use super::super::super::balancer::{Balancer, Forward};
-use super::super::super::draft::{Draft, Member, Weight};
-use super::super::super::network::{Interface, Vip};
 use super::subnet::is_unicast;
 use super::{Net, Network, Port, note_interface};
+use crate::model::balancer::{Balancer, Forward};
+use crate::model::draft::{Draft, Member, Weight};
+use crate::model::network::{Interface, Vip};
 
 /// The shortest prefix that is guessed to join a VIP with the nodes' addresses.
 const WIDEST_GUESS: u8 = 22;

@@ -2,10 +2,10 @@
 
 use std::net::IpAddr;
 
-use super::super::super::draft::{Draft, Place};
-use super::super::super::network::{Medium, NodeAddress, Traffic};
 use super::subnet::is_unicast;
 use super::{Net, Network, Port, note_interface};
+use crate::model::draft::{Draft, Place};
+use crate::model::network::{Medium, NodeAddress, Traffic};
 
 /// Adds the operator's addresses, the heartbeat media and DRBD's addresses, in this order.
 pub(super) fn add(network: &mut Network, draft: &mut Draft) {

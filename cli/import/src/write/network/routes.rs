@@ -3,11 +3,11 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::super::super::balancer::Forward;
-use super::super::super::draft::{Draft, Member, Place};
-use super::super::super::network::Route;
-use super::super::refused::{refusal, validate_nodes};
 use super::{Net, Network, Port};
+use crate::model::balancer::Forward;
+use crate::model::draft::{Draft, Member, Place};
+use crate::model::network::Route;
+use crate::write::refused::{refusal, validate_nodes};
 
 /// Sets the default gateways: the operator's, those of the old files, or a guess.
 pub(super) fn add_gateways(network: &mut Network, draft: &mut Draft, given: Option<IpAddr>) {

@@ -2,9 +2,9 @@
 
 use std::fmt::Write as _;
 
-use super::super::super::draft::{listed, quoted};
-use super::super::super::network::Interface;
 use super::{End, Network, Port};
+use crate::model::draft::{listed, quoted};
+use crate::model::network::Interface;
 
 /// Prefix of a placeholder for an unknown MAC address.
 const NO_MAC: &str = "02:00:00:00";

@@ -91,7 +91,7 @@ pub(super) fn listeners(
     if let Some(admin) = &cluster.admin {
         add(
             &lines.admin,
-            "the API".into(),
+            API.into(),
             Traffic { from: admin_from.clone(), tcp: Ports::each([admin.port]), ..none() },
         );
     }
@@ -103,7 +103,7 @@ pub(super) fn listeners(
     {
         add(
             &lines.snmp,
-            "SNMP".into(),
+            SNMP.into(),
             Traffic { from: snmp_from.clone(), udp: Ports::each([snmp.port]), ..none() },
         );
     }
@@ -124,6 +124,9 @@ pub(super) fn listeners(
     all
 }
 
+/// The names of the listeners that bind neither a VIP nor the crossover.
+pub(super) const API: &str = "the API";
+pub(super) const SNMP: &str = "SNMP";
 /// The name of the listener for [`peerings`].
 pub(super) const PEERINGS: &str = "BGP and BFD";
 /// The ports of BFD over one hop and over several.

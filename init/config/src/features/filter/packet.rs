@@ -47,6 +47,8 @@ pub struct Journey {
     pub rules: Vec<Rule>,
     /// Where it ends.
     pub fate: Fate,
+    /// Whether source NAT applies to it.
+    pub is_translated: bool,
     /// The same as a sentence.
     pub text: String,
 }
@@ -60,6 +62,7 @@ struct Walk {
     own_addresses: Vec<IpAddr>,
     is_tracked: bool,
     is_offered: bool,
+    is_translated: bool,
     met: Vec<Rule>,
 }
 
@@ -172,7 +175,7 @@ impl Walk {
         if self.is_tracked
             && let Action::Snat(address, _) = self.run_chain(&rules, Chain::SourceNat)?
         {
-            source = address;
+            (source, self.is_translated) = (address, true);
         }
         let host = if to.port() == 0 { to.ip().to_string() } else { to.to_string() };
         Ok((
@@ -190,7 +193,16 @@ impl Walk {
         if [IpProtocol::ICMP, IpProtocol::ICMPV6].contains(&IpProtocol(self.packet.protocol)) {
             return Some("answered by the node".into());
         }
-        let mut listeners = implied::listeners(cluster, &Filter::default()).into_iter();
+        let own = node
+            .nics
+            .iter()
+            .filter(|nic| nic.role != NicRole::Crossover)
+            .flat_map(|nic| &nic.addresses);
+        let has_api = own.map(|cidr| cidr.address).any(|address| address == self.packet.to.ip());
+        let mut listeners =
+            implied::listeners(cluster, &Filter::default()).into_iter().filter(|listener| {
+                has_api || ![implied::API, implied::SNMP].contains(&&*listener.name)
+            });
         let listener = listeners.find(|listener| {
             let selection = Traffic { from: Vec::new(), ..listener.traffic.clone() }.matches(node);
             selection
@@ -270,8 +282,15 @@ pub fn follow(
         own_addresses: own.map(|cidr| cidr.address).collect(),
         is_tracked: false,
         is_offered: false,
+        is_translated: false,
         met: Vec::new(),
     };
     let (fate, text) = walk.follow(cluster, node).unwrap_or_else(|why| (Fate::Dropped, why));
-    Ok(Journey { port: names[arrival].clone(), rules: walk.met, fate, text })
+    Ok(Journey {
+        port: names[arrival].clone(),
+        rules: walk.met,
+        fate,
+        is_translated: walk.is_translated,
+        text,
+    })
 }

@@ -1,9 +1,11 @@
 //! Rules that are valid, but never match or undo another setting.
 
+use std::collections::BTreeSet;
+
 use super::implied;
 use super::traffic::covers;
 use crate::cluster::filter::{Nat, Ports, Traffic, WrittenRule};
-use crate::cluster::{Cluster, Filter, Network, Nic, NicRole};
+use crate::cluster::{Affinity, Cluster, Filter, Member, Network, Nic, NicRole};
 use crate::diagnostic::Sink;
 
 /// Warns of each group that routes or does NAT, but would stop if one of its services could not
@@ -43,6 +45,44 @@ pub(crate) fn warn_of_fragile_gateways(
                 "hosts use the VIPs of `{name}` as their router, and a group runs only with all its members"
             ))
             .help(help);
+    }
+}
+
+/// Warns of each group that has VIPs on only some of a router's LANs, and is not tied to the others.
+pub(crate) fn warn_of_parting_routers(
+    sink: &mut Sink<'_>,
+    cluster: &Cluster,
+    places: &[core::ops::Range<usize>],
+) {
+    let lans = |at: usize| {
+        let vips = (0..cluster.vips.len())
+            .filter(|vip| cluster.groups[at].members.contains(&Member::Vip(*vip)));
+        BTreeSet::from_iter(vips.map(|vip| cluster.vips[vip].lan))
+    };
+    // The group at the end of its chain of colocations.
+    let leader = |at: usize| {
+        let next = |at: &usize| {
+            cluster
+                .colocations
+                .iter()
+                .find(|rule| rule.group == *at && rule.affinity == Affinity::Must)
+                .map(|rule| rule.with)
+                .filter(|with| cluster.groups[*with].clones.is_none())
+        };
+        core::iter::successors(Some(at), next).take(cluster.groups.len()).last()
+    };
+    let routers =
+        Vec::from_iter((0..cluster.groups.len()).filter(|at| cluster.routes(&cluster.groups[*at])));
+    for &at in &routers {
+        let can_part = |other: &&usize| {
+            **other < at && leader(**other) != leader(at) && lans(**other).is_disjoint(&lans(at))
+        };
+        if let Some(&other) = routers.iter().find(can_part) {
+            let [first, second] = [other, at].map(|at| &cluster.groups[at].name);
+            sink.warning(&places[at], format!("the router's VIPs in `{first}` and `{second}` can move to different nodes"))
+.because("answers then pass another node than their requests, where a filter or NAT drops them")
+.help("put the inside and outside VIPs into one group");
+        }
     }
 }
 
@@ -147,6 +187,10 @@ pub(super) fn of_nat(nat: &Nat, cluster: &Cluster, filter: &Filter) -> Option<Wa
         Some(host) if !(0..ports.len()).any(|lan| is_behind(lan, &host.address.into())) => (
             format!("{} is on no LAN of the nodes, and in none of their `routes`", host.address),
             "correct `to`; its answers must pass the nodes",
+        ),
+        None if covers(&implied::addresses(&cluster.nodes), &inside) => (
+            "this table never applies: the nodes' own packets are not translated".into(),
+            "write the inside hosts in `from`; a service can bind the VIP as its source address",
         ),
         None if let Some(other) = filter.nat.iter().find(hides) => (
             format!(

@@ -1,0 +1,73 @@
+//! The health check of one real server.
+
+use crate::model::agents::is_secret;
+use crate::model::draft::{Draft, Place, Words, quoted};
+use crate::model::pattern;
+use crate::model::time::Time;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Probe {
+    pub(crate) kind: &'static str,
+    /// Why the operator must review `kind`.
+    pub(crate) doubt: Option<&'static str>,
+    pub(crate) port: Option<u16>,
+    pub(crate) path: Option<String>,
+    /// In TOML.
+    pub(crate) status: Option<String>,
+    pub(crate) body: Option<String>,
+    pub(crate) host: Option<String>,
+    pub(crate) send: Option<String>,
+    pub(crate) interval: Option<Time>,
+    pub(crate) timeout: Option<Time>,
+    pub(crate) fall: Option<u32>,
+}
+
+impl Probe {
+    /// Checks only the port, in place of a check that cannot be imported.
+    pub(crate) fn stand_in(&mut self, udp: bool, doubt: &'static str) {
+        self.kind = if udp { "udp" } else { "tcp" };
+        self.doubt = Some(doubt);
+    }
+
+    /// Sets the page to request. A query that may hold a secret is left out, with a note.
+    pub(crate) fn request(&mut self, draft: &mut Draft, place: &Place, written: &str) {
+        let path = match written.split_once('?') {
+            Some((path, query)) if is_secret(query) => {
+                let why = "it may hold a secret: add it to `path` by hand";
+                draft.lost(place, "the query of the health check", why);
+                self.doubt = Some("add the query to `path`");
+                path
+            }
+            _ => written,
+        };
+        self.path = Some(format!("/{}", path.trim_start_matches('/')));
+    }
+
+    /// Sets the expected text from a regular expression, or reports that it is not a plain text.
+    pub(crate) fn expect(&mut self, draft: &mut Draft, place: &Place, regex: &str) {
+        self.body = pattern::plain_text(regex);
+        if self.body.is_none() && !regex.is_empty() {
+            let why = "`body` is a plain text, not a regular expression: set it by hand";
+            draft.lost(place, "the answer that the health check expects", why);
+        }
+    }
+
+    /// Its keys; `kind` is the first.
+    pub(crate) fn keys(&self) -> Words {
+        let mark = self.doubt.map(|doubt| format!("   # REPLACE: {doubt}")).unwrap_or_default();
+        let keys = [
+            ("kind", Some(quoted(self.kind) + &mark)),
+            ("port", self.port.map(|port| port.to_string())),
+            ("path", self.path.as_ref().map(quoted)),
+            ("status", self.status.clone()),
+            ("body", self.body.as_ref().map(quoted)),
+            ("host", self.host.as_ref().map(quoted)),
+            ("send", self.send.as_ref().map(quoted)),
+            ("interval", self.interval.map(quoted)),
+            ("timeout", self.timeout.map(quoted)),
+            ("fall", self.fall.map(|fall| fall.to_string())),
+        ];
+        let count = if self.kind == "none" { 1 } else { keys.len() };
+        keys.into_iter().take(count).filter_map(|(key, value)| Some((key, value?))).collect()
+    }
+}

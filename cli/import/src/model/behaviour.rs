@@ -1,0 +1,139 @@
+//! What the old site did for its clients, whatever of it is converted. The new cluster file is checked against this.
+
+use std::net::IpAddr;
+
+use kodo_config::filter::packet::Packet;
+
+use super::balancer::Endpoint;
+use super::draft::{Draft, Place, Words};
+use super::network::Interface;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Behaviour {
+    pub(crate) listeners: Vec<Listener>,
+    pub(crate) servers: Vec<Server>,
+    pub(crate) flows: Vec<Flow>,
+    /// keepalived's checks that no service has taken over.
+    pub(crate) watches: Vec<Watch>,
+    /// The interfaces whose lost carrier moved the VIPs.
+    pub(crate) tracked: Vec<(Interface, Place)>,
+}
+
+/// Ports at which the old machines answered.
+#[derive(Clone, Debug)]
+pub(crate) struct Listener {
+    pub(crate) place: Place,
+    /// As notes name it.
+    pub(crate) was: String,
+    /// `None` for all addresses.
+    pub(crate) address: Option<IpAddr>,
+    pub(crate) ports: (u16, u16),
+    pub(crate) is_udp: bool,
+    /// The recipe of its program; `None` for a balancer or proxy.
+    pub(crate) recipe: Option<&'static str>,
+    /// The cluster file names these ports, and so opens them in a filter.
+    pub(crate) is_listed: bool,
+}
+
+impl Listener {
+    pub(crate) fn is_public(&self) -> bool {
+        !self.address.is_some_and(|address| address.is_loopback())
+    }
+
+    pub(crate) fn is_at(&self, address: IpAddr) -> bool {
+        self.address.is_none_or(|own| own == address)
+    }
+}
+
+/// A server that the old site relied on.
+#[derive(Clone, Debug)]
+pub(crate) struct Server {
+    pub(crate) place: Place,
+    /// As the old file has it.
+    pub(crate) written: String,
+    pub(crate) host: Host,
+    pub(crate) port: Option<u16>,
+    /// The position of its balancer or proxy among the listeners; `None` if a service's own files name it.
+    pub(crate) behind: Option<usize>,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) enum Host {
+    Address(IpAddr),
+    Name(String),
+    UnixSocket,
+}
+
+/// A connection that the old machines routed from one LAN to another.
+#[derive(Clone, Debug)]
+pub(crate) struct Flow {
+    /// The rule that allowed it.
+    pub(crate) place: Place,
+    pub(crate) was: String,
+    pub(crate) packet: Packet,
+    /// The rule that translated its source.
+    pub(crate) translation: Option<(Place, String)>,
+}
+
+/// keepalived's check of a program on its own machine.
+#[derive(Clone, Debug)]
+pub(crate) struct Watch {
+    pub(crate) place: Place,
+    /// As notes name it.
+    pub(crate) was: String,
+    /// Its name and command, which may hold a secret.
+    pub(crate) text: String,
+    /// The process whose existence it tested, if that is all it did.
+    pub(crate) process: Option<String>,
+    /// The name and the configuration file of its program, if that can be imported.
+    pub(crate) program: Option<(&'static str, &'static str)>,
+    /// Keys of `[service.probe]`.
+    pub(crate) probe: Words,
+}
+
+impl Draft {
+    /// Adds the balancers and proxies to the behaviour, before the writer can leave any out.
+    pub(crate) fn record_front_ends(&mut self) {
+        let Behaviour { listeners, servers, .. } = &mut self.behaviour;
+        let mut add = |place: &Place,
+                       was,
+                       (address, port, is_udp): (IpAddr, u16, bool),
+                       behind: Vec<(Endpoint, &Place)>| {
+            servers.extend(behind.into_iter().map(|(at, place)| Server {
+                place: place.clone(),
+                written: at.to_string(),
+                host: Host::Address(at.address),
+                port: at.port.or(Some(port)),
+                behind: Some(listeners.len()),
+            }));
+            let address = (!address.is_unspecified()).then_some(address);
+            listeners.push(Listener {
+                place: place.clone(),
+                was,
+                address,
+                ports: (port, port),
+                is_udp,
+                recipe: None,
+                is_listed: true,
+            });
+        };
+        for balancer in &self.balancers {
+            let real = balancer.servers.iter().map(|server| (server.at, &server.place));
+            let emergency = balancer.emergency.iter().map(|(at, place)| (*at, place));
+            add(
+                &balancer.place,
+                balancer.was(),
+                (balancer.address, balancer.port, balancer.udp),
+                real.chain(emergency).collect(),
+            );
+        }
+        for proxy in &self.proxies {
+            add(
+                &proxy.section.place,
+                proxy.section.was.clone(),
+                (proxy.address, proxy.port, false),
+                proxy.servers().collect(),
+            );
+        }
+    }
+}

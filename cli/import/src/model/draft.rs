@@ -1,0 +1,483 @@
+//! The content of the old files in kodo's terms, before it is written as a cluster file.
+
+mod group;
+mod names;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::net::IpAddr;
+
+use super::balancer::Balancer;
+use super::behaviour::{Behaviour, Host};
+use super::fence::Fence;
+use super::network::{Interface, Medium, Route, Vip};
+use super::proxy::Proxy;
+use super::storage::{Mirror, Resource};
+use super::time::Time;
+
+pub(crate) use group::{Failback, Group, Member, Service};
+use names::{NAME_MAX, unused};
+pub(crate) use names::{is_host, is_made_of, listed, quoted, shorten, tidy};
+
+/// Limit of notes, far more than a person reads. The last one says that there were more.
+const NOTES_MAX: usize = 5_000;
+/// Limit of characters in one note. It has room for a whole block of keepalived, with all its
+/// lines.
+const NOTE_MAX: usize = 4_000;
+/// Limit of nodes: one more than a cluster may have, so that too many can be detected.
+pub(crate) const NODES_MAX: usize = kodo_engine::limits::NODES + 1;
+/// Limit of names: several times as many as a cluster has. Later ones are left out anyway.
+const NAMES_MAX: usize = 2_048;
+/// Limit of groups and routes: more than a cluster has.
+const KEPT_MAX: usize = 256;
+/// Limit of constraints and firewall rules: more than a node has room for.
+const TABLES_MAX: usize = 2_048;
+
+/// The place of a directive in a file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Place {
+    pub(crate) file: String,
+    pub(crate) line: usize,
+}
+
+impl Place {
+    pub(crate) fn new(file: &str, line: usize) -> Self {
+        Self { file: file.to_owned(), line }
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.file, self.line)
+    }
+}
+
+/// Importance of a note; the most important come first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Weight {
+    /// Packets pass that the old firewall may have dropped.
+    Opened,
+    /// An address or service is missing now, or will not work as before.
+    Lost,
+    /// A rule that had an effect in the old cluster cannot be carried over.
+    Dropped,
+    /// The files lack something, and it was guessed.
+    Guessed,
+    /// A setting has another form, or another effect.
+    Different,
+    /// A setting was not carried over, which changes nothing.
+    Unneeded,
+}
+
+/// A directive that was not carried over, or was changed.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Note {
+    pub(crate) weight: Weight,
+    pub(crate) place: Place,
+    pub(crate) what: String,
+    pub(crate) why: String,
+}
+
+impl Note {
+    /// The heading under which this note is listed. Notes of the same importance share it.
+    #[must_use]
+    pub fn heading(&self) -> &'static str {
+        match self.weight {
+            Weight::Opened => "What the new cluster would allow beyond the old firewall",
+            Weight::Lost => "What the new cluster would no longer do",
+            Weight::Dropped => "Settings and constraints that no longer apply",
+            Weight::Guessed => "Guessed",
+            Weight::Different => "Works differently",
+            Weight::Unneeded => "Not needed",
+        }
+    }
+}
+
+impl fmt::Display for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}: {}", self.place, self.what, self.why)
+    }
+}
+
+/// Why the files cannot become a cluster file.
+#[derive(Clone, Debug)]
+pub struct Fault {
+    place: Option<Place>,
+    what: String,
+    next: String,
+}
+
+impl Fault {
+    pub(crate) fn new(place: &Place, what: impl Into<String>, next: impl Into<String>) -> Self {
+        Self { place: Some(place.clone()), ..Self::of_all(what, next) }
+    }
+
+    /// A fault without a single line as its cause.
+    pub(crate) fn of_all(what: impl Into<String>, next: impl Into<String>) -> Self {
+        Self { place: None, what: what.into(), next: next.into() }
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(place) = &self.place {
+            write!(f, "{place}: ")?;
+        }
+        write!(f, "{}; {}", self.what, self.next)
+    }
+}
+
+/// Keys of a table, with their values in TOML.
+pub(crate) type Words = Vec<(&'static str, String)>;
+
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Machine {
+    pub(crate) name: String,
+    /// Its name in the old files, in lower case.
+    pub(crate) written: String,
+    /// Identifies the machine if the files have no name for it.
+    pub(crate) remark: Option<String>,
+}
+
+/// A table about groups and nodes. The checker may refuse it as a whole.
+#[derive(Clone, Debug)]
+pub(crate) struct Table {
+    pub(crate) place: Place,
+    /// The rule in the old files, as notes name it.
+    pub(crate) was: String,
+    pub(crate) header: &'static str,
+    /// The keys, with their values in TOML.
+    pub(crate) keys: Words,
+    /// The groups that it refers to. Without one of them the table is useless.
+    pub(crate) groups: Vec<String>,
+}
+
+impl Table {
+    /// Whether a key has this string as its value.
+    pub(crate) fn has(&self, key: &str, value: &str) -> bool {
+        self.keys.iter().any(|(known, written)| *known == key && *written == quoted(value))
+    }
+}
+
+/// The old cluster's time until it declared a node dead, and related times.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Timing {
+    pub(crate) keepalive: Time,
+    pub(crate) deadtime: Time,
+    pub(crate) warntime: Option<Time>,
+    pub(crate) initdead: Option<Time>,
+    /// The source of these times.
+    pub(crate) source: String,
+    /// The line that sets the deadtime, if there is one.
+    pub(crate) place: Option<Place>,
+}
+
+/// The combined content of the files.
+#[derive(Debug, Default)]
+pub(crate) struct Draft {
+    pub(crate) cluster: Option<String>,
+    pub(crate) nodes: Vec<Machine>,
+    /// The file with the list of all nodes. Other files cannot add nodes to it.
+    pub(crate) listed: Option<String>,
+    pub(crate) groups: Vec<Group>,
+    pub(crate) tables: Vec<Table>,
+    pub(crate) balancers: Vec<Balancer>,
+    pub(crate) proxies: Vec<Proxy>,
+    pub(crate) chains: Vec<super::firewall::Chain>,
+    /// The interfaces of keepalived's `use_vmac` and `use_ipvlan`, each with the one below it.
+    pub(crate) virtual_macs: Vec<(String, Interface)>,
+    pub(crate) behaviour: Behaviour,
+    /// The files of services, relative to the cluster file.
+    pub(crate) files: Vec<super::Source>,
+    pub(crate) dns: Vec<IpAddr>,
+    pub(crate) timing: Option<Timing>,
+    pub(crate) ping: Vec<(IpAddr, Place)>,
+    pub(crate) media: Vec<Medium>,
+    /// The UDP port of the old heartbeats.
+    pub(crate) udp_port: Option<u16>,
+    pub(crate) routes: Vec<Route>,
+    /// A line that shows that the nodes forwarded packets.
+    pub(crate) forwards: Option<Place>,
+    pub(crate) serial: BTreeMap<String, Place>,
+    pub(crate) baud: Option<u32>,
+    pub(crate) watchdog: bool,
+    pub(crate) mirrors: Vec<Mirror>,
+    /// The resources in DRBD's own files.
+    pub(crate) drbd: Vec<Resource>,
+    pub(crate) fences: Vec<Fence>,
+    /// `stonith-enabled=false`: the old cluster did not use its fence devices.
+    pub(crate) unfenced: bool,
+    pub(crate) notes: Vec<Note>,
+    said: BTreeSet<Note>,
+    names: BTreeSet<String>,
+}
+
+impl Draft {
+    /// All VIPs, in the order of their groups.
+    pub(crate) fn vips(&self) -> impl Iterator<Item = &Vip> {
+        let members = self.groups.iter().flat_map(|group| &group.members);
+        members.filter_map(Member::vip)
+    }
+
+    /// The addresses of all servers and name servers.
+    pub(crate) fn servers(&self) -> impl Iterator<Item = IpAddr> {
+        let servers = self.behaviour.servers.iter().filter_map(|server| match server.host {
+            Host::Address(address) => Some(address),
+            Host::Name(_) | Host::UnixSocket => None,
+        });
+        servers.chain(self.dns.iter().copied())
+    }
+
+    /// Removes the VIPs for which `why` returns a reason, with a note.
+    pub(crate) fn leave_out(&mut self, mut why: impl FnMut(&mut Vip) -> Option<String>) {
+        let mut groups = std::mem::take(&mut self.groups);
+        for group in &mut groups {
+            group.members.retain_mut(|member| {
+                let why = member.vip_mut().and_then(&mut why);
+                why.map(|why| self.lose_member(member, &why)).is_none()
+            });
+        }
+        self.groups = groups;
+    }
+
+    /// Reports a member that is missing in the new file: a VIP by its address, others by name.
+    pub(crate) fn lose_member(&mut self, member: &Member, why: &str) {
+        let address = member.vip().map(|vip| vip.address.to_string());
+        self.lost(member.place(), address.as_deref().unwrap_or(member.name()), why);
+    }
+
+    /// Reports a group that is missing in the new file, and each of its members.
+    pub(crate) fn lose_group(&mut self, group: &Group, why: &str) {
+        self.lost(&group.place, &format!("the group {}", group.name), why);
+        group.members.iter().for_each(|member| self.lose_member(member, why));
+    }
+
+    /// Reports an address or service that is missing in the new file, or will not work as before.
+    pub(crate) fn lost(&mut self, place: &Place, what: &str, why: &str) {
+        self.say(Weight::Lost, place, what, why);
+    }
+
+    /// Reports a rule between resources or nodes that does not apply in the new file.
+    pub(crate) fn dropped(&mut self, place: &Place, what: &str, why: &str) {
+        self.say(Weight::Dropped, place, what, why);
+    }
+
+    /// Reports a guess about something that the files lack.
+    pub(crate) fn guessed(&mut self, place: &Place, what: &str, why: &str) {
+        self.say(Weight::Guessed, place, what, why);
+    }
+
+    /// Reports a setting that was not carried over, or has another meaning.
+    pub(crate) fn note(&mut self, place: &Place, what: &str, why: &str) {
+        self.say(super::reasons::weight(why), place, what, why);
+    }
+
+    /// Reports what a request log still needs.
+    pub(crate) fn request_log(&mut self, place: &Place) {
+        self.dropped(place, "the file with the log of requests", "a node has no log files, so `request_log` sends the lines to syslog servers: add a `[[syslog]]`");
+    }
+
+    pub(crate) fn say(&mut self, weight: Weight, place: &Place, what: &str, why: &str) {
+        let clean = |text: &str| -> String {
+            let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+            let plain = text.chars().filter(|c| !c.is_control());
+            plain.take(NOTE_MAX).collect()
+        };
+        let note = Note { weight, place: place.clone(), what: clean(what), why: clean(why) };
+        if self.notes.len() >= NOTES_MAX || !self.said.insert(note.clone()) {
+            return;
+        }
+        let last = Note {
+            what: "this and all later notes".to_owned(),
+            why: "too many notes to list: split the file".to_owned(),
+            ..note.clone()
+        };
+        let is_last = self.notes.len() + 1 == NOTES_MAX;
+        self.notes.push(if is_last { last } else { note });
+    }
+
+    /// The node for a name in an old file. Case is ignored, and a name without its domain is the
+    /// same machine.
+    pub(crate) fn find(&self, written: &str) -> Option<&Machine> {
+        let lower = written.to_lowercase();
+        let exact = |node: &&Machine| node.written == lower || node.name == lower;
+        let host = |name: &str| name.split('.').next().map(str::to_owned);
+        self.nodes.iter().find(exact).or_else(|| {
+            let mut same = self.nodes.iter().filter(|node| {
+                node.written.contains('.') != lower.contains('.')
+                    && host(&node.written) == host(&lower)
+            });
+            // Machines with the same name in different domains are different nodes.
+            same.next().filter(|_| same.next().is_none())
+        })
+    }
+
+    /// The node of that name, added if it is new. Returns its name in the cluster file.
+    pub(crate) fn node(&mut self, written: &str, place: &Place) -> Result<String, Fault> {
+        if let Some(known) = self.find(written) {
+            return Ok(known.name.clone());
+        }
+        if !is_host(written) {
+            return Err(Fault::new(
+                place,
+                format!("`{}` is not a host name", shorten(written)),
+                "write the name that `uname -n` prints on that machine",
+            ));
+        }
+        let lower = written.to_lowercase();
+        let taken = |name: &str| self.nodes.iter().any(|node| node.name == name);
+        let name = unused(&tidy(&lower), taken);
+        if name != lower {
+            let why = "node names have no dots and at most";
+            let why = format!("{why} {NAME_MAX} characters: renamed to `{name}`");
+            self.note(place, &format!("node {}", shorten(written)), &why);
+        }
+        if self.nodes.len() < NODES_MAX {
+            self.nodes.push(Machine { name: name.clone(), written: lower, ..Machine::default() });
+        }
+        Ok(name)
+    }
+
+    /// Adds a machine without a name in the files, as `nodeN` with N above `from`.
+    pub(crate) fn unnamed(&mut self, from: usize, remark: &str) -> String {
+        let mut names = (from + 1..).map(|number| format!("node{number}"));
+        let free = names.find(|name| self.find(name).is_none());
+        let name = free.unwrap_or_default();
+        self.nodes.push(Machine {
+            name: name.clone(),
+            written: name.clone(),
+            remark: Some(remark.to_owned()),
+        });
+        name
+    }
+
+    /// The node that a file of resources names. If there is a list of nodes, it must be on it.
+    pub(crate) fn member(&mut self, written: &str, place: &Place) -> Result<String, Fault> {
+        match (self.find(written), &self.listed) {
+            (Some(known), _) => Ok(known.name.clone()),
+            (None, None) => self.node(written, place),
+            (None, Some(list)) => {
+                let names: Vec<_> = self.nodes.iter().map(|node| node.name.as_str()).collect();
+                let (word, names) = (shorten(written), names.join(", "));
+                Err(Fault::new(
+                    place,
+                    format!("`{word}` is not among the nodes of {list}: {names}"),
+                    "write the name that `uname -n` prints on that machine into both files",
+                ))
+            }
+        }
+    }
+
+    /// A name that is still free among services, VIPs and groups.
+    pub(crate) fn fresh(&mut self, wanted: &str) -> String {
+        // The cluster file ignores case in names.
+        let name = unused(&tidy(wanted), |name| {
+            self.names.len() < NAMES_MAX && self.names.contains(&name.to_lowercase())
+        });
+        if self.names.len() < NAMES_MAX {
+            self.names.insert(name.to_lowercase());
+        }
+        name
+    }
+
+    pub(crate) fn group(&mut self, group: Group) {
+        if self.groups.len() < KEPT_MAX {
+            self.groups.push(group);
+        } else {
+            self.lose_group(&group, "too many groups");
+        }
+    }
+
+    pub(crate) fn route(&mut self, route: Route) {
+        if self.routes.len() < KEPT_MAX {
+            self.routes.push(route);
+        } else {
+            self.lost(&route.place, &route.was, "too many routes");
+        }
+    }
+
+    pub(crate) fn table(&mut self, table: Table) {
+        if self.tables.len() < TABLES_MAX {
+            self.tables.push(table);
+        } else {
+            self.lose_table(&table, "there are too many rules");
+        }
+    }
+
+    /// Reports a table that is missing in the new file. The note's weight depends on the kind of
+    /// table: a missing deny rule is the most serious.
+    pub(crate) fn lose_table(&mut self, table: &Table, why: &str) {
+        let weight = match table.header {
+            "[[filter.deny]]" => Weight::Opened,
+            "[filter]" | "[[filter.allow]]" | "[[nat]]" => Weight::Lost,
+            _ => Weight::Dropped,
+        };
+        self.say(weight, &table.place, &table.was, why);
+    }
+
+    pub(crate) fn mirror(&mut self, mirror: Mirror) {
+        if self.mirrors.len() < KEPT_MAX {
+            self.mirrors.push(mirror);
+        } else {
+            self.lost(&mirror.place, &mirror.id, "too many DRBD resources");
+        }
+    }
+
+    pub(crate) fn ping(&mut self, target: &str, place: &Place) {
+        let what = format!("ping {}", shorten(target));
+        match target.parse() {
+            Ok(address) if self.ping.iter().any(|(known, _)| *known == address) => {}
+            Ok(address) if self.ping.len() < KEPT_MAX => self.ping.push((address, place.clone())),
+            Ok(_) => self.note(place, &what, "too many ping targets"),
+            Err(_) => self.note(place, &what, "`ping` takes numeric addresses only"),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::{Draft, Place};
+
+    #[test]
+    fn names_that_were_equal_are_told_apart() {
+        let mut draft = Draft::default();
+        let long = "a".repeat(100);
+        let names = [draft.fresh(&long), draft.fresh(&long), draft.fresh("web.1")];
+        assert!(names.iter().all(|name| name.len() <= super::NAME_MAX));
+        assert_ne!(names[0], names[1]);
+        assert_eq!(names[2], "web-1");
+        assert_eq!(draft.fresh("Web.1"), "Web-1-2");
+    }
+
+    #[test]
+    fn a_machine_has_one_name_with_and_without_its_domain() {
+        let place = Place::new("ha.cf", 1);
+        let mut draft = Draft::default();
+        for name in ["Mill", "barn.farm.example", "x.north.example", "x.south.example"] {
+            draft.node(name, &place).expect("a name");
+        }
+        assert!(draft.node("10.0.0.1", &place).is_err());
+        assert!(draft.node("2:", &place).is_err());
+        draft.listed = Some("ha.cf".to_owned());
+        let mut found = |name| draft.member(name, &place).ok();
+        assert_eq!(found("mill.farm.example").as_deref(), Some("mill"));
+        assert_eq!(found("BARN").as_deref(), Some("barn-farm-example"));
+        assert_eq!(found("barn.farm.example").as_deref(), Some("barn-farm-example"));
+        assert_eq!(found("x.south.example").as_deref(), Some("x-south-example"));
+        for stranger in ["x", "mills", "barn.other.example"] {
+            assert_eq!(found(stranger), None, "{stranger}");
+        }
+        assert_eq!(draft.nodes.len(), 4);
+    }
+
+    #[test]
+    fn notes_have_an_end_that_says_so() {
+        let mut draft = Draft::default();
+        for line in 0..2 * super::NOTES_MAX {
+            draft.note(&Place::new("ha.cf", line), "word", "reason");
+        }
+        assert_eq!(draft.notes.len(), super::NOTES_MAX);
+        let last = draft.notes.last().map(|last| last.why.as_str());
+        assert!(last.is_some_and(|why| why.starts_with("too many")));
+    }
+}

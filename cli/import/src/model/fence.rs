@@ -1,0 +1,21 @@
+//! A fence device. It has no password, so none can reach any output.
+
+use std::net::IpAddr;
+
+use super::draft::Place;
+
+/// The BMC of a node.
+#[derive(Clone, Debug)]
+pub(crate) struct Fence {
+    /// The node that it powers off.
+    pub(crate) node: String,
+    pub(crate) kind: &'static str,
+    /// Its address, or the host name that the old files have instead.
+    pub(crate) address: Result<IpAddr, String>,
+    pub(crate) port: Option<u16>,
+    /// `None` if it is unknown, or would reveal the password.
+    pub(crate) user: Option<String>,
+    /// The id of the system in a Redfish service.
+    pub(crate) system: Option<String>,
+    pub(crate) place: Place,
+}

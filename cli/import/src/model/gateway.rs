@@ -1,0 +1,111 @@
+//! What shows that the old machines were routers, and between which interfaces.
+
+use super::draft::{Draft, Group, Member};
+use super::firewall::packets::Field;
+use super::firewall::{Hook, Rule, Verdict};
+use super::network::Interface;
+
+/// How the names of interfaces for containers, virtual machines and tunnels begin.
+const VIRTUAL: &str = "docker br- veth virbr vnet lxc lxd cni cali flannel podman tap tun wg ppp vti ipsec zt tailscale";
+
+impl Rule {
+    /// The Ethernet interfaces that it names for one side of a packet's way.
+    pub(crate) fn named(&self, side: Field) -> impl Iterator<Item = Interface> {
+        let names = self
+            .interfaces
+            .iter()
+            .filter(move |own| own.side == side && !own.is_negated)
+            .flat_map(|own| &own.names);
+        names
+            .filter(|name| !name.ends_with('*') && !is_virtual(name))
+            .filter_map(|name| Interface::parse(name))
+            .filter(|interface| interface.unsupported().is_none())
+    }
+}
+
+fn is_virtual(name: &str) -> bool {
+    VIRTUAL.split(' ').any(|start| name.starts_with(start))
+}
+
+impl Draft {
+    /// The rules that forward or translate new connections between LANs, with the jumps that name interfaces.
+    pub(crate) fn routing_rules(&self) -> Vec<&Rule> {
+        let of_hook = |hook| {
+            self.chains
+                .iter()
+                .filter(move |chain| chain.hook == Some(hook))
+                .flat_map(|chain| chain.all_rules(&self.chains))
+        };
+        let forwarding = of_hook(Hook::Forward).filter(|rule| {
+            rule.verdict == Verdict::Accept
+                || (matches!(rule.verdict, Verdict::Jump(_) | Verdict::Goto(_))
+                    && !rule.interfaces.is_empty())
+        });
+        let translating = of_hook(Hook::SourceNat)
+            .chain(of_hook(Hook::DestinationNat))
+            .filter(|rule| matches!(rule.verdict, Verdict::Source(_) | Verdict::Destination(_)));
+        let is_between_lans = |rule: &&Rule| {
+            !rule.skips_new
+                && rule
+                    .interfaces
+                    .iter()
+                    .all(|side| !side.names.iter().all(|name| is_virtual(name)))
+        };
+        translating.chain(forwarding).filter(is_between_lans).collect()
+    }
+
+    /// The interface on which the old machines hid the inside hosts.
+    pub(crate) fn uplink(&self) -> Option<Interface> {
+        self.routing_rules()
+            .into_iter()
+            .filter(|rule| matches!(rule.verdict, Verdict::Source(_)))
+            .find_map(|rule| rule.named(Field::Out).next())
+    }
+
+    /// Joins the groups with a router's VIPs, unless one already has a VIP on each of their interfaces.
+    /// On different nodes, answers would miss their connection's state.
+    pub(crate) fn join_routers(&mut self) {
+        if self.forwards.is_none() || (!self.chains.is_empty() && self.routing_rules().is_empty()) {
+            return;
+        }
+        let interfaces = |group: &Group| {
+            Vec::from_iter(
+                group.members.iter().filter_map(|member| member.vip()?.interface.clone()),
+            )
+        };
+        let is_free = |group: &Group| {
+            let is_named = self.tables.iter().any(|table| table.groups.contains(&group.name));
+            !is_named
+                && group.clones.is_none()
+                && group.promotes.is_none()
+                && !group.members.is_empty()
+                && interfaces(group).len() == group.members.len()
+        };
+        let routers =
+            Vec::from_iter((0..self.groups.len()).filter(|at| is_free(&self.groups[*at])));
+        let mut all = Vec::from_iter(routers.iter().flat_map(|at| interfaces(&self.groups[*at])));
+        all.dedup();
+        let has_all = |at: &usize| {
+            let own = interfaces(&self.groups[*at]);
+            all.iter().all(|interface| own.contains(interface))
+        };
+        let Some((&home, others)) = routers.split_first().filter(|_| !routers.iter().any(has_all))
+        else {
+            return;
+        };
+        for (removed, at) in others.iter().enumerate() {
+            let group = self.groups.remove(at - removed);
+            let why = format!(
+                "its VIPs are now in the group {}, because a router's VIPs must stay on one node",
+                self.groups[home].name
+            );
+            self.note(&group.place, &format!("the group {}", group.name), &why);
+            self.groups[home].members.extend(group.members);
+        }
+        // The first LAN gets the default gateway.
+        let uplink = self.uplink();
+        self.groups[home]
+            .members
+            .sort_by_key(|member| Member::vip(member).is_some_and(|vip| vip.interface != uplink));
+    }
+}

@@ -1,0 +1,130 @@
+//! File systems and DRBD resources of the old cluster, which become `[[volume]]` tables.
+
+use std::net::IpAddr;
+
+use super::agents::{is_in, short};
+use super::draft::{Draft, Place, is_made_of};
+
+/// File system types that are not on a block device of the cluster.
+const REMOTE: &str = "nfs nfs4 cifs smbfs glusterfs ceph lustre tmpfs none bind";
+/// Limit of characters of a path that is copied into the cluster file.
+const PATH_MAX: usize = 200;
+
+/// A `Filesystem` resource.
+#[derive(Clone, Debug)]
+pub(crate) struct Volume {
+    pub(crate) name: String,
+    /// The old block device, such as `/dev/drbd0`.
+    pub(crate) device: String,
+    pub(crate) mount: String,
+    pub(crate) file_system: &'static str,
+    /// The device was on a disk that all nodes reach, and not on DRBD.
+    pub(crate) shared: bool,
+    /// The disks below the DRBD device, if DRBD's configuration was given.
+    pub(crate) disks: Vec<String>,
+    pub(crate) place: Place,
+}
+
+/// A resource that promotes DRBD: `drbddisk` or `ocf:linbit:drbd`.
+#[derive(Clone, Debug)]
+pub(crate) struct Mirror {
+    /// Its name in the CIB, or its agent in `haresources`.
+    pub(crate) id: String,
+    /// The name of the DRBD resource.
+    pub(crate) resource: Option<String>,
+    /// The group that runs where it is primary.
+    pub(crate) group: Option<String>,
+    pub(crate) place: Place,
+}
+
+/// The parameters of a `Filesystem` resource. Missing ones are empty.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Mount<'a> {
+    pub(crate) device: &'a str,
+    pub(crate) directory: &'a str,
+    pub(crate) kind: &'a str,
+    pub(crate) options: &'a str,
+}
+
+pub(crate) fn is_drbd(agent: &str) -> bool {
+    is_in("drbd drbddisk drbdupper", &short(agent))
+}
+
+pub(crate) fn is_file_system(agent: &str) -> bool {
+    short(agent) == "filesystem"
+}
+
+/// Whether a value is an absolute path that needs no escapes in TOML.
+pub(crate) fn is_path(value: &str) -> bool {
+    value.starts_with('/') && value.len() <= PATH_MAX && is_made_of(value, "/._-+:")
+}
+
+impl Mount<'_> {
+    /// The resource in notes. It has no options, because they may contain a password.
+    pub(crate) fn title(&self) -> String {
+        match is_path(self.directory) {
+            true => format!("the file system at {}", self.directory),
+            false => "a file system".to_owned(),
+        }
+    }
+
+    /// Converts the resource to a volume, or reports why that is not possible.
+    pub(crate) fn volume(&self, draft: &mut Draft, id: &str, place: &Place) -> Option<Volume> {
+        let what = self.title();
+        let kind = self.kind.to_ascii_lowercase();
+        let is_bind = self.options.split(',').any(|option| option == "bind");
+        let is_remote = self.device.starts_with("//") || self.device.contains(":/");
+        if is_in(REMOTE, &kind) || is_bind || is_remote {
+            let why =
+                "network file systems and bind mounts are not supported: a volume is a partition";
+            draft.lost(place, &what, why);
+            return None;
+        }
+        if !is_path(self.directory) {
+            draft.lost(place, &what, "its mount point is missing, or is not a plain absolute path");
+            return None;
+        }
+        let file_system = if kind == "xfs" { "xfs" } else { "ext4" };
+        if kind != file_system {
+            let old = Some(&*kind).filter(|kind| !kind.is_empty() && is_made_of(kind, ""));
+            let old = old.unwrap_or("an unknown type");
+            draft.note(place, &what, &format!("{old} becomes ext4: a volume has ext4 or xfs"));
+        }
+        if !matches!(self.options, "" | "defaults") {
+            draft.note(place, &what, "mount options are not imported");
+        }
+        let device = if is_path(self.device) { self.device } else { "the old device" };
+        Some(Volume {
+            name: draft.fresh(id),
+            device: device.to_owned(),
+            mount: format!("/{}", self.directory.trim_matches('/')),
+            file_system,
+            shared: false,
+            disks: Vec::new(),
+            place: place.clone(),
+        })
+    }
+}
+
+/// A DRBD resource.
+#[derive(Clone, Debug)]
+pub(crate) struct Resource {
+    pub(crate) name: String,
+    /// Its devices, as `/dev/drbdN`.
+    pub(crate) devices: Vec<String>,
+    /// The disks below them, on all hosts.
+    pub(crate) disks: Vec<String>,
+    /// The hosts with a replica, and their replication addresses.
+    pub(crate) hosts: Vec<(String, Option<IpAddr>)>,
+    pub(crate) place: Place,
+}
+
+impl Resource {
+    /// Whether a block device belongs to this resource.
+    pub(crate) fn has(&self, device: &str) -> bool {
+        let by_name = ["/dev/drbd/by-res/", "/dev/drbd_"];
+        let name = by_name.iter().find_map(|prefix| device.strip_prefix(prefix));
+        self.devices.iter().any(|own| own == device)
+            || name.is_some_and(|name| name.split('/').next() == Some(&self.name))
+    }
+}

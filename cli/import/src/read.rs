@@ -1,0 +1,140 @@
+//! Detects the format of each file, and reads all files into one draft.
+
+mod assignment;
+mod authkeys;
+mod cib;
+mod conntrackd;
+mod corosync;
+mod drbd;
+mod fence;
+mod firewall;
+pub(crate) mod format;
+pub(crate) mod hacf;
+mod haresources;
+mod ipvsadm;
+mod keepalived;
+mod ldirectord;
+mod piranha;
+mod pound;
+mod scripts;
+pub(crate) mod site;
+pub(crate) mod text;
+pub(crate) mod tree;
+
+use self::format::Format;
+use self::scripts::Scripts;
+use self::tree::Find;
+use crate::model::draft::{Draft, Fault, Place};
+
+/// Largest file that is read: far larger than any real one, and small enough to be harmless.
+pub const TEXT_MAX: usize = 1 << 20;
+
+/// The path and text of a file.
+pub(crate) type File<'a> = (&'a str, &'a str);
+
+/// A file with its format, or with the reason why it has none.
+pub(crate) type Recognised<'a> = (File<'a>, Result<Format, Fault>);
+
+/// Passes each file to the reader of its format, and returns the combined draft. A file without a
+/// format is a fault, unless another file includes it.
+pub(crate) fn read(files: &[Recognised<'_>], find: Find<'_>) -> Result<Draft, Fault> {
+    // The files of one format; with `None`, those that were not recognised.
+    let of = |wanted: Option<Format>| -> Vec<File<'_>> {
+        let files = files.iter();
+        let files = files.filter(|(_, format)| format.as_ref().ok().copied() == wanted);
+        files.map(|(file, _)| *file).collect()
+    };
+    let mut draft = Draft::default();
+    for (at, ((path, _), format)) in files.iter().enumerate() {
+        let is_first =
+            |own: &&Format| files[..at].iter().all(|(_, other)| other.as_ref().ok() != Some(own));
+        if let Some(why) =
+            format.as_ref().ok().filter(is_first).and_then(|own| own.changed_defaults())
+        {
+            draft.note(&Place::new(path, 1), "defaults", why);
+        }
+    }
+    // These come first: whether they were given decides what becomes of the resources that ran them.
+    of(Some(Format::Ldirectord)).into_iter().for_each(|file| ldirectord::read(&mut draft, file));
+    of(Some(Format::Ipvsadm)).into_iter().for_each(|file| ipvsadm::read(&mut draft, file));
+    let mut included = pound::read(&mut draft, &of(Some(Format::Pound)), &of(None))?;
+    let mut scripts = Scripts::read(&mut draft, &of(Some(Format::Script)));
+    let (hacf, haresources) = (of(Some(Format::HaCf)), of(Some(Format::HaResources)));
+    let settings = match hacf.is_empty() && haresources.is_empty() {
+        true => hacf::Settings::default(),
+        false => hacf::read(&mut draft, &hacf)?,
+    };
+    let cibs = [of(Some(Format::Cib)), of(Some(Format::Crm))];
+    let corosync = of(Some(Format::Corosync));
+    if let ([(path, _), ..], true) = (&corosync[..], cibs.concat().is_empty()) {
+        return Err(Fault::new(
+            &Place::new(path, 1),
+            "this is corosync.conf, which lists nodes but no resources",
+            "run `cibadmin -Q > cib.xml` on a node, and pass that file too",
+        ));
+    }
+    corosync::read(&mut draft, &corosync);
+    cib::read(&mut draft, &mut scripts, &cibs[0], &cibs[1])?;
+    match (settings.crm, cibs.concat().is_empty()) {
+        (None, no_cib) => {
+            match (&hacf[..], &haresources[..]) {
+                ([(path, _), ..], []) if no_cib => {
+                    let why = "this file was not given, and it defines the resources: pass it too";
+                    draft.lost(&Place::new(path, 1), "haresources", why);
+                }
+                ([], [(path, _), ..]) => {
+                    let why = "this file was not given, so nodes, timing and auto_failback are \
+                         guessed: pass it too";
+                    draft.guessed(&Place::new(path, 1), "ha.cf", why);
+                }
+                _ => {}
+            }
+            haresources::read(&mut draft, &mut scripts, &haresources, settings.failback)?;
+        }
+        (Some(place), true) => {
+            return Err(Fault::new(
+                &place,
+                "with this line Heartbeat ignores haresources and takes its resources from the \
+                 CIB",
+                "run `cibadmin -Q > cib.xml` on a node, and pass that file too",
+            ));
+        }
+        (Some(crm), false) => {
+            for (path, _) in haresources {
+                let why = format!("Heartbeat ignores this file, because {crm} enables the CIB");
+                draft.note(&Place::new(path, 1), "haresources", &why);
+            }
+        }
+    }
+    included.extend(firewall::read(&mut draft, &of(Some(Format::Firewall)), &of(None), find)?);
+    let keepalived = of(Some(Format::Keepalived));
+    // A pattern such as `*.conf` also matches a server's includes.
+    let is_foreign =
+        |(_, line): (Place, &str)| line.ends_with([';', ':']) || line.starts_with("nameserver");
+    let parts = Vec::from_iter(of(None).into_iter().filter(|&(_, content)| {
+        !text::lines("", content).filter(|(_, line)| !line.starts_with('!')).any(is_foreign)
+    }));
+    included.extend(keepalived::read(&mut draft, &keepalived, &parts)?);
+    draft.join_routers();
+    included.extend(site::read(
+        &mut draft,
+        |program| of(Some(Format::Site(program))),
+        &of(None),
+        find,
+    ));
+    piranha::read(&mut draft, &of(Some(Format::Piranha)))?;
+    of(Some(Format::Conntrackd)).into_iter().for_each(|file| conntrackd::read(&mut draft, file));
+    drbd::read(&mut draft, &of(Some(Format::Drbd)))?;
+    let authkeys = of(Some(Format::AuthKeys));
+    for ((path, _), format) in files {
+        if !included.contains(*path) {
+            format.clone()?;
+        }
+    }
+    for (path, text) in authkeys {
+        authkeys::read(&mut draft, path, text);
+    }
+    scripts.unused(&mut draft);
+    draft.record_front_ends();
+    Ok(draft)
+}

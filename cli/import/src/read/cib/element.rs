@@ -1,0 +1,143 @@
+//! The element tree of a CIB. Both input forms become such a tree: XML, and the output of `crm
+//! configure show`.
+
+use std::collections::BTreeMap;
+
+use roxmltree::{Document, Node, ParsingOptions};
+
+use crate::model::draft::{Fault, Place};
+
+/// Limit of elements: more than any cluster has.
+const ELEMENTS_MAX: u32 = 1 << 18;
+/// Limit of nesting. Real files have a dozen levels.
+const DEPTH_MAX: usize = 64;
+
+/// An element with its attributes and its place in the file.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Element {
+    pub(super) name: String,
+    pub(super) place: Place,
+    pub(super) attributes: BTreeMap<String, String>,
+    pub(super) children: Vec<Element>,
+}
+
+impl Element {
+    pub(super) fn new(name: &str, place: &Place) -> Self {
+        Self { name: name.to_owned(), place: place.clone(), ..Self::default() }
+    }
+
+    /// The same element with another attribute, if there is a value.
+    pub(super) fn with<'v>(mut self, name: &str, value: impl Into<Option<&'v str>>) -> Self {
+        let value = value.into().map(|value| (name.to_owned(), value.to_owned()));
+        self.attributes.extend(value);
+        self
+    }
+
+    pub(super) fn is(&self, name: &str) -> bool {
+        self.name == name
+    }
+
+    pub(super) fn attribute(&self, name: &str) -> Option<&str> {
+        self.attributes.get(name).map(String::as_str)
+    }
+
+    /// The first of these attributes that is present.
+    pub(super) fn any(&self, names: &[&str]) -> Option<&str> {
+        names.iter().find_map(|name| self.attribute(name))
+    }
+
+    pub(super) fn inside<'a>(&'a self, names: &[&str]) -> impl Iterator<Item = &'a Element> {
+        let children = self.children.iter();
+        children.filter(|child| names.contains(&child.name.as_str()))
+    }
+
+    /// Number of elements, including all below this one.
+    pub(super) fn size(&self) -> usize {
+        1 + self.children.iter().map(Self::size).sum::<usize>()
+    }
+
+    /// Whether both elements have the same content, wherever they are in the files.
+    pub(super) fn says(&self, other: &Self) -> bool {
+        self.children.len() == other.children.len()
+            && self.children.iter().zip(&other.children).all(|(one, two)| {
+                one.name == two.name && one.attributes == two.attributes && one.says(two)
+            })
+    }
+
+    /// The elements of that name below this one, in file order.
+    pub(super) fn all<'a>(&'a self, name: &str) -> Vec<&'a Element> {
+        let mut found = Vec::new();
+        self.walk(&mut |element| {
+            if element.is(name) {
+                found.push(element);
+            }
+        });
+        found
+    }
+
+    /// This element and all below it.
+    pub(super) fn walk<'a>(&'a self, visit: &mut impl FnMut(&'a Element)) {
+        visit(self);
+        for child in &self.children {
+            child.walk(visit);
+        }
+    }
+}
+
+pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
+    const NEXT: &str = "save the file again: `cibadmin -Q > cib.xml`";
+    let options = ParsingOptions { nodes_limit: ELEMENTS_MAX, ..ParsingOptions::default() };
+    // No text may precede an XML declaration, but real files begin with empty lines.
+    let xml = text.trim_start();
+    let mut lines = Lines {
+        file,
+        text: xml,
+        at: 0,
+        line: 1 + text[..text.len() - xml.len()].matches('\n').count(),
+    };
+    let document = Document::parse_with_options(xml, options).map_err(|error| {
+        let line = usize::try_from(error.pos().row).unwrap_or(1) + lines.line - 1;
+        let error = match error {
+            // The name of the entity may be part of a password.
+            roxmltree::Error::UnknownEntityReference(..) => "unknown entity reference".to_owned(),
+            other => other.to_string(),
+        };
+        Fault::new(&Place::new(file, line), format!("the XML is not well-formed: {error}"), NEXT)
+    })?;
+    convert(document.root_element(), &mut lines, 0).ok_or_else(|| {
+        let what = "elements are nested too deeply";
+        Fault::new(&Place::new(file, 1), what, NEXT)
+    })
+}
+
+/// Counts lines while a text is parsed. Elements arrive in file order.
+struct Lines<'a> {
+    file: &'a str,
+    text: &'a str,
+    at: usize,
+    line: usize,
+}
+
+impl Lines<'_> {
+    fn place(&mut self, at: usize) -> Place {
+        if let Some(passed) = self.text.get(self.at..at) {
+            self.line += passed.matches('\n').count();
+            self.at = at;
+        }
+        Place::new(self.file, self.line)
+    }
+}
+
+fn convert(node: Node<'_, '_>, lines: &mut Lines<'_>, depth: usize) -> Option<Element> {
+    if depth > DEPTH_MAX {
+        return None;
+    }
+    let mut element = Element::new(node.tag_name().name(), &lines.place(node.range().start));
+    for attribute in node.attributes() {
+        element = element.with(attribute.name(), attribute.value());
+    }
+    for child in node.children().filter(Node::is_element) {
+        element.children.push(convert(child, lines, depth + 1)?);
+    }
+    Some(element)
+}

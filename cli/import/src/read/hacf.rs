@@ -1,0 +1,281 @@
+//! `ha.cf`: nodes, timing, media and the rest of the daemon's directives.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::fence;
+use super::text::lines;
+use crate::model::agents::is_in;
+use crate::model::draft::{Draft, Failback, Fault, Place, Timing};
+use crate::model::network::{Interface, Medium, NodeAddress, Traffic};
+use crate::model::reasons::reason;
+use crate::model::time::Time;
+
+/// Heartbeat's defaults.
+const KEEPALIVE: Time = Time(1_000);
+pub(crate) const DEADTIME: Time = Time(30_000);
+const UDP_PORT: u16 = 694;
+
+/// Source of the times if there is no `ha.cf`.
+pub(crate) const NOT_GIVEN: &str =
+    "REPLACE: ha.cf was not given, so these are Heartbeat's defaults";
+
+/// Settings in `ha.cf` that apply to `haresources`.
+#[derive(Debug, Default)]
+pub(crate) struct Settings {
+    pub(crate) failback: Failback,
+    /// The line that enables the CIB. Then `haresources` is not read.
+    pub(crate) crm: Option<Place>,
+}
+
+/// Parses yes or no in any of their spellings; case is ignored.
+pub(crate) fn yes(word: &str) -> Option<bool> {
+    let word = word.to_ascii_lowercase();
+    let no = is_in("off no false n 0", &word).then_some(false);
+    is_in("on yes true y 1", &word).then_some(true).or(no)
+}
+
+/// Reads the files of all nodes. They should be equal, except for each node's interfaces.
+pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings, Fault> {
+    let mut settings = Settings::default();
+    let mut times: [Option<(Time, Place)>; 4] = [const { None }; 4];
+    let mut failback: Option<(Failback, Place)> = None;
+    // The nodes of the first file with such a list.
+    let mut list: Option<(BTreeSet<String>, &str)> = None;
+    let mut devices: Vec<(Vec<&str>, Place)> = Vec::new();
+    let mut all_media = Vec::new();
+    for (file, text) in files {
+        let mut media = Media::new();
+        let mut nodes = BTreeSet::new();
+        for (place, line) in lines(file, text) {
+            let mut words = split(line);
+            let Some(word) = words.next() else { continue };
+            let word = word.to_ascii_lowercase();
+            let rest: Vec<&str> = words.collect();
+            let first = rest.first().copied().unwrap_or("");
+            if let Some(at) = TIMES.iter().position(|key| *key == word) {
+                // The comma of `0,5` must not leave a time that is shorter than the intended one.
+                match Time::read(first).filter(|_| !line.contains(',')) {
+                    Some(time) => slowest(draft, &mut times[at], time, place, &word),
+                    None => draft.note(&place, line, "not a positive duration"),
+                }
+                continue;
+            }
+            match word.as_str() {
+                "node" => {
+                    for name in &rest {
+                        nodes.insert(draft.node(name, &place)?);
+                    }
+                    if !rest.is_empty() {
+                        draft.listed.get_or_insert_with(|| (*file).to_owned());
+                    }
+                }
+                "auto_failback" | "nice_failback" => {
+                    // `nice_failback on` means no failback.
+                    let nice = word == "nice_failback";
+                    let on = match yes(first) {
+                        Some(on) => on != nice,
+                        None if first.eq_ignore_ascii_case("legacy") => true,
+                        None => {
+                            let why = "neither on nor off: imported as automatic failback, which is \
+                                 the default";
+                            draft.note(&place, line, why);
+                            true
+                        }
+                    };
+                    let own = if on { Failback::Auto } else { Failback::Manual };
+                    match &failback {
+                        Some((known, there)) if *known != own => {
+                            let why = format!("{there} differs, so failback is manual");
+                            draft.note(&place, line, &why);
+                            failback = Some((Failback::Manual, place));
+                        }
+                        _ => failback = Some((own, place)),
+                    }
+                }
+                "crm" | "pacemaker" if yes(first) != Some(false) => settings.crm = Some(place),
+                "crm" | "pacemaker" => {}
+                "bcast" => {
+                    for interface in &rest {
+                        medium(&mut media, interface, &place);
+                    }
+                }
+                "ucast" | "ucast6" => {
+                    // The line names a receiver, but not which node that is.
+                    let address = rest.get(1).and_then(|address| address.parse().ok());
+                    let address = address.map(|address| NodeAddress { node: None, address });
+                    medium(&mut media, first, &place).addresses.extend(address);
+                }
+                "mcast" | "mcast6" => {
+                    medium(&mut media, first, &place);
+                    draft.udp_port = draft.udp_port.or(rest.get(2).and_then(|rest| udp_port(rest)));
+                    let why =
+                        "heartbeats are sent to each node's own address, not to a multicast group";
+                    draft.note(&place, line, why);
+                }
+                "udpport" => match udp_port(first) {
+                    Some(port) => draft.udp_port = Some(port),
+                    None => draft.note(&place, line, "not a port number"),
+                },
+                "serial" => {
+                    for line in &rest {
+                        let line = line.trim_start_matches("/dev/").to_owned();
+                        draft.serial.entry(line).or_insert_with(|| place.clone());
+                    }
+                }
+                "baud" => match first.parse() {
+                    Ok(baud) => draft.baud = Some(draft.baud.map_or(baud, |known| known.min(baud))),
+                    Err(_) => draft.note(&place, line, "not a number"),
+                },
+                "ping" | "ping6" => rest.iter().for_each(|target| draft.ping(target, &place)),
+                "ping_group" => {
+                    for target in rest.iter().skip(1) {
+                        draft.ping(target, &place);
+                    }
+                    draft.note(
+                        &place,
+                        line,
+                        "its addresses are added to the single `ping` list: a node is isolated \
+                         when none of them answers",
+                    );
+                }
+                "watchdog" => {
+                    draft.watchdog = true;
+                    draft.note(
+                        &place,
+                        line,
+                        "imported as `[watchdog]`, which uses the hardware watchdog; for the \
+                         kernel's software watchdog set `softdog = true`",
+                    );
+                }
+                "stonith_host" => {
+                    // A password may contain a comma.
+                    devices.push((line.split_whitespace().skip(1).collect(), place));
+                }
+                "stonith" => {
+                    let why = "its parameters are in another file: write them as a `stonith_host` \
+                               line, or write a `[[node.fence]]` by hand";
+                    draft.lost(&place, &word, why);
+                }
+                // Arguments of programs may contain passwords, and so may unknown lines.
+                _ => {
+                    let why = reason("ha.cf", &word).unwrap_or("unknown directive");
+                    draft.note(&place, &word, why);
+                }
+            }
+        }
+        match &list {
+            _ if nodes.is_empty() => {}
+            None => list = Some((nodes, *file)),
+            Some((known, _)) if *known == nodes => {}
+            Some((_, there)) => {
+                let why =
+                    format!("{there} lists different nodes: the cluster file has all of them");
+                draft.guessed(&Place::new(file, 1), "its nodes", &why);
+            }
+        }
+        all_media.push(media);
+    }
+    let media = combine(all_media);
+    if !media.is_empty() {
+        draft.udp_port.get_or_insert(UDP_PORT);
+    }
+    draft.media.extend(media.into_values());
+    // The nodes may be listed after their fence devices.
+    for (words, place) in devices {
+        fence::stonith_host(draft, &words, &place);
+    }
+    settings.failback = failback.map_or(Failback::Auto, |(failback, _)| failback);
+    timing(draft, times, files.is_empty());
+    Ok(settings)
+}
+
+/// The media of one file, by the names of their interfaces.
+type Media = BTreeMap<String, Medium>;
+
+/// The medium on an interface, added if it is new.
+fn medium<'a>(media: &'a mut Media, interface: &str, place: &Place) -> &'a mut Medium {
+    media.entry(interface.to_owned()).or_insert_with(|| Medium {
+        traffic: Traffic::Udp,
+        interface: Interface::parse(interface),
+        addresses: Vec::new(),
+        place: place.clone(),
+    })
+}
+
+/// The media of the file that has the most, with the addresses of all files. An interface may have
+/// another name on each node: then the order of the names decides.
+fn combine(mut files: Vec<Media>) -> Media {
+    files.sort_by_key(|media| std::cmp::Reverse(media.len()));
+    let mut files = files.into_iter();
+    let mut all = files.next().unwrap_or_default();
+    for (at, (name, other)) in files.flat_map(|media| media.into_iter().enumerate()) {
+        let at = all.keys().position(|known| *known == name).unwrap_or(at);
+        if let Some(medium) = all.values_mut().nth(at) {
+            medium.addresses.extend(other.addresses);
+        }
+    }
+    all
+}
+
+pub(crate) fn udp_port(word: &str) -> Option<u16> {
+    word.parse().ok().filter(|port| *port > 0)
+}
+
+/// The words of a line. Heartbeat treats a comma like a space.
+fn split(line: &str) -> impl Iterator<Item = &str> {
+    line.split(|c: char| c.is_whitespace() || c == ',').filter(|word| !word.is_empty())
+}
+
+/// The names in the `node` lines of a file.
+pub(crate) fn nodes<'a>((file, text): (&str, &'a str)) -> Vec<&'a str> {
+    let names = |(_, line)| {
+        let mut words = split(line);
+        words.next()?.eq_ignore_ascii_case("node").then_some(words)
+    };
+    lines(file, text).filter_map(names).flatten().collect()
+}
+
+const TIMES: [&str; 4] = ["keepalive", "deadtime", "warntime", "initdead"];
+
+/// Keeps the longer one of two nodes' times, and notes the difference.
+fn slowest(
+    draft: &mut Draft,
+    known: &mut Option<(Time, Place)>,
+    time: Time,
+    place: Place,
+    word: &str,
+) {
+    if let Some((other, there)) = known
+        && *other != time
+    {
+        let what = format!("{word} {time}");
+        let why = format!("{there} sets {other}: the longer time is imported");
+        draft.note(&place, &what, &why);
+    }
+    if known.as_ref().is_none_or(|(other, _)| *other < time) {
+        *known = Some((time, place));
+    }
+}
+
+fn timing(draft: &mut Draft, times: [Option<(Time, Place)>; 4], missing: bool) {
+    let place = times[1].as_ref().map(|(_, place)| place.clone());
+    let source = match &place {
+        Some(place) => place.to_string(),
+        None if missing => NOT_GIVEN.to_owned(),
+        None => "Heartbeat's default deadtime is 30s; a shorter one is possible".to_owned(),
+    };
+    let [keepalive, deadtime, warntime, initdead] = times.map(|time| time.map(|(time, _)| time));
+    draft.timing = Some(Timing {
+        keepalive: keepalive.unwrap_or(KEEPALIVE),
+        deadtime: deadtime.unwrap_or(DEADTIME),
+        warntime,
+        initdead,
+        source,
+        place,
+    });
+}
+
+/// Whether this is a directive of Heartbeat.
+pub(crate) fn knows(word: &str) -> bool {
+    reason("ha.cf", &word.to_ascii_lowercase()).is_some()
+}

@@ -1,0 +1,172 @@
+//! `haresources`: one line for each group, with its preferred node and its members.
+
+use std::collections::BTreeMap;
+
+use super::scripts::Scripts;
+use super::text;
+use crate::model::agents::{DATABASE_START, database, is_in, no_place, recipe, setting};
+use crate::model::balancer;
+use crate::model::draft::{
+    Draft, Failback, Fault, Group, Member, Place, Service, is_host, shorten,
+};
+use crate::model::network::{Interface, Vip, address};
+use crate::model::storage::{self, Mirror, Mount};
+use crate::model::time::Time;
+
+/// The timeout that a start or stop gets.
+const TIMEOUT: Time = Time(60_000);
+
+/// Why a host name cannot be a VIP.
+pub(crate) const NO_ADDRESS: &str =
+    "not a numeric address: a host name would make failover depend on DNS";
+
+/// Reads the files of all nodes, which must be equal.
+pub(crate) fn read(
+    draft: &mut Draft,
+    scripts: &mut Scripts,
+    files: &[(&str, &str)],
+    failback: Failback,
+) -> Result<(), Fault> {
+    // From the words of a line to its first place.
+    let mut known: BTreeMap<Vec<String>, Place> = BTreeMap::new();
+    for (file, text) in files {
+        for (place, words) in lines(file, text) {
+            let Some((node, members)) = words.split_first() else {
+                continue;
+            };
+            if !is_host(node) || members.is_empty() && draft.find(node).is_none() {
+                return Err(Fault::new(
+                    &place,
+                    "a line of haresources must be a node name followed by resources",
+                    "pass the file that is in use, /etc/ha.d/haresources",
+                ));
+            }
+            let node = draft.member(node, &place)?;
+            let mut line = vec![node.clone()];
+            line.extend(members.iter().map(|word| (*word).to_owned()));
+            if let Some(there) = known.get(&line) {
+                if there.file == place.file {
+                    let why = format!("duplicate of {there}");
+                    draft.note(&place, "this line", &why);
+                }
+                continue;
+            }
+            if files.len() > 1 && known.values().any(|there| there.file != place.file) {
+                let why = "the other file has no such line, although Heartbeat requires identical \
+                     files on all nodes: imported, except for addresses that are already in \
+                     use";
+                draft.note(&place, &format!("the resources of {node}"), why);
+            }
+            let group = group(draft, scripts, &place, (&node, members), failback);
+            draft.group(group);
+            known.insert(line, place);
+        }
+    }
+    if let ([(file, _), ..], true) = (files, known.is_empty()) {
+        let why = "the file defines no resource, so nothing runs: pass the file that is in use";
+        draft.lost(&Place::new(file, 1), "haresources", why);
+    }
+    Ok(())
+}
+
+/// The lines with content, split into words.
+pub(crate) fn lines<'a>(file: &str, text: &'a str) -> Vec<(Place, Vec<&'a str>)> {
+    let words = |line: &'a str, _: &Place| line.split_whitespace().collect();
+    let mut lines = text::statements(text::lines(file, text), words);
+    lines.retain(|(_, words)| !words.is_empty());
+    lines
+}
+
+fn group(
+    draft: &mut Draft,
+    scripts: &mut Scripts,
+    place: &Place,
+    (node, words): (&str, &[&str]),
+    failback: Failback,
+) -> Group {
+    let mut members = Vec::new();
+    let name = draft.fresh(&format!("group-{node}"));
+    for word in words {
+        let (agent, rest) = word.split_once("::").unwrap_or((word, ""));
+        let is_address = matches!(agent, "IPaddr" | "IPaddr2" | "IPv6addr");
+        let written = match is_address {
+            // An IPv6 address may itself contain `::`.
+            true if address(rest).is_some() => rest,
+            true => rest.split("::").next().unwrap_or(""),
+            false => word,
+        };
+        // `db::/srv` is a script with a path, although the same text could begin an IPv6 address.
+        let found = address(written).filter(|(address, _)| is_address || address.is_ipv4());
+        let parameters: Vec<&str> = word.split("::").skip(1).collect();
+        if let Some(address) = found {
+            // `ADDRESS[/PREFIX][/INTERFACE][/BROADCAST]`
+            let mut parts = written.split('/').skip(1);
+            let interface = parts.find(|part| part.starts_with(|c: char| c.is_ascii_alphabetic()));
+            members.push(Member::Vip(Vip::new(
+                address,
+                interface.and_then(Interface::parse),
+                place,
+            )));
+        } else if is_address {
+            draft.lost(place, &shorten(word), NO_ADDRESS);
+        } else if balancer::replaces(draft, agent, place) {
+            continue;
+        } else if storage::is_drbd(agent) {
+            draft.mirror(Mirror {
+                id: shorten(agent),
+                resource: parameters.first().map(|name| (*name).to_owned()),
+                group: Some(name.clone()),
+                place: place.clone(),
+            });
+        } else if storage::is_file_system(agent) {
+            let get = |at: usize| parameters.get(at).copied().unwrap_or("");
+            let mount = Mount { device: get(0), directory: get(1), kind: get(2), options: get(3) };
+            let id = mount.directory.rsplit('/').find(|part| !part.is_empty()).unwrap_or("data");
+            members.extend(mount.volume(draft, &format!("{id}-volume"), place).map(Member::Volume));
+        } else if let Some(service) = scripts.service(draft, agent, ("", agent), &parameters, place)
+        {
+            members.push(patient(service));
+        } else if let Some(recipe) = recipe(agent) {
+            for parameter in parameters {
+                let why = "a parameter of the old script: the recipe that replaces it has its own \
+                     configuration";
+                draft.note(place, &setting(&shorten(agent), parameter), why);
+            }
+            members.push(patient(Service {
+                name: draft.fresh(agent),
+                was: agent.to_owned(),
+                recipe,
+                place: place.clone(),
+                ..Service::default()
+            }));
+        } else {
+            // Its arguments may be secret.
+            draft.lost(place, &shorten(agent), no_place(agent, true));
+        }
+    }
+    Group {
+        name,
+        place: place.clone(),
+        members,
+        prefer: vec![node.to_owned()],
+        failback: Some(failback),
+        ..Group::default()
+    }
+}
+
+/// A service with explicit timeouts for start and stop.
+fn patient(mut service: Service) -> Member {
+    let start = database(service.recipe).map_or(TIMEOUT, |_| DATABASE_START);
+    let word = |(key, time)| (key, format!("\"{time}\"   # Heartbeat had no timeout"));
+    service.words.extend([("start_timeout", start), ("stop_timeout", TIMEOUT)].map(word));
+    Member::Service(service)
+}
+
+/// Whether a word is a resource that no other format has: one of Heartbeat's own scripts with a
+/// parameter, or an address with prefix length and interface.
+pub(crate) fn is_distinctive(word: &str) -> bool {
+    const SCRIPTS: &str = "IPaddr IPaddr2 IPv6addr Filesystem drbddisk LVM MailTo ldirectord";
+    let has_interface = word.split('/').nth(2).is_some_and(|port| !port.is_empty());
+    word.split_once("::").is_some_and(|(script, _)| is_in(SCRIPTS, script))
+        || has_interface && address(word).is_some_and(|(_, prefix)| prefix.is_some())
+}

@@ -1,0 +1,78 @@
+//! `vrrp_script` and `vrrp_track_process`: keepalived's checks of programs on its own machine.
+
+use super::language::{Statement, named};
+use super::shown;
+use crate::model::agents::{is_in, is_word};
+use crate::model::behaviour::Watch;
+use crate::model::draft::{Draft, quoted};
+use crate::model::network::Interface;
+use crate::model::time::Time;
+use crate::read::site::Program;
+
+/// keepalived's default `interval`. That is also the default `timeout`.
+const INTERVAL: Time = Time(1_000);
+
+/// Reads one such block. `blocks` are all of its file.
+pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
+    let lists = blocks
+        .iter()
+        .flat_map(Statement::inside)
+        .filter(|statement| is_in("track_script track_process", statement.word(0)));
+    if !lists.flat_map(Statement::inside).any(|entry| entry.word(0) == block.word(1)) {
+        return draft.note(&block.place, &shown(block), "not needed: no instance tracks it");
+    }
+    let value = |key| {
+        named(block.inside(), key)
+            .last()
+            .map(|statement| statement.words[1..].join(" ").trim_matches('\'').to_owned())
+    };
+    let script = value("script").unwrap_or_default();
+    let words = Vec::from_iter(
+        script
+            .split_whitespace()
+            .filter(|word| !word.starts_with('-'))
+            .filter_map(|word| word.rsplit('/').next()),
+    );
+    let process = match words[..] {
+        ["pgrep" | "pidof" | "killall" | "pkill", name]
+        | ["systemctl", "is-active" | "status", name] => Some(name.to_owned()),
+        _ => value("process"),
+    };
+    let time = |key, default| {
+        value(key).and_then(|text| Time::read(&text)).unwrap_or(default).max(Time(50))
+    };
+    let count =
+        |key| value(key).and_then(|text| text.parse::<u8>().ok()).unwrap_or(1).max(1).to_string();
+    let interval = time("interval", INTERVAL);
+    let text =
+        process.clone().unwrap_or_else(|| format!("{} {script}", block.word(1))).to_lowercase();
+    let program = Program::ALL.into_iter().find(|program| text.contains(program.name()));
+    draft.behaviour.watches.push(Watch {
+        place: block.place.clone(),
+        was: shown(block),
+        text,
+        program: program.map(|program| (program.name(), program.file())),
+        process: process.filter(|process| is_word(process)),
+        // With its `rise`, the first checks could take longer than a start may.
+        probe: vec![
+            ("interval", quoted(interval)),
+            ("timeout", quoted(time("timeout", interval))),
+            ("fall", count("fall")),
+        ],
+    });
+    if count("rise") != "1" {
+        draft.note(
+            &block.place,
+            "rise",
+            "a restarted service is healthy after its first good check",
+        );
+    }
+}
+
+/// Reads the `track_interface` of an instance or a sync group.
+pub(super) fn interfaces(draft: &mut Draft, block: &Statement) {
+    let lines = named(block.inside(), "track_interface").flat_map(Statement::inside);
+    draft.behaviour.tracked.extend(
+        lines.filter_map(|line| Some((Interface::parse(line.word(0))?, line.place.clone()))),
+    );
+}

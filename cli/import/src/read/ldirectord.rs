@@ -1,0 +1,150 @@
+//! `ldirectord.cf`: global settings, and virtual services with their real servers.
+
+mod check;
+
+use std::net::{IpAddr, Ipv4Addr};
+
+use super::assignment::{Assignment, Block};
+use super::{File, text};
+use crate::model::agents::is_in;
+use crate::model::balancer::{
+    Balancer, Endpoint, FIREWALL_MARK, Forward, Probe, SERVERS_MAX, Server, weight,
+};
+use crate::model::draft::{Draft, Place, shorten};
+
+/// Settings that are global if they are not indented, even after a virtual service.
+const GLOBAL: &str = "checktimeout connecttimeout negotiatetimeout checkinterval checkcount \
+                      failurecount fallback fallbackcommand autoreload callback logfile execute \
+                      fork supervised quiescent readdquiescent emailalert emailalertfreq \
+                      emailalertstatus emailalertfrom smtp cleanstop maintenancedir";
+
+/// An assignment. The names for IPv6, such as `real6`, lose their 6.
+fn assignment<'a>(place: &Place, line: &'a str) -> Option<Assignment<'a>> {
+    let mut line = Assignment::parse(place, line)?;
+    if is_in("virtual6 real6 fallback6", &line.name) {
+        line.name.pop();
+    }
+    Some(line)
+}
+
+/// Whether the file has a virtual service with a server.
+pub(crate) fn is_ldirectord(text: &str) -> bool {
+    let lines = text::numbered("", text).filter_map(|(place, line)| assignment(&place, line));
+    let mut lines = lines.skip_while(|line| line.name != "virtual");
+    lines.any(|line| line.name == "real" || line.name == "fallback")
+}
+
+pub(crate) fn read(draft: &mut Draft, (file, text): File<'_>) {
+    let mut global = Block::default();
+    let mut services: Vec<Block<'_>> = Vec::new();
+    for ((place, line), raw) in text::numbered(file, text).zip(text.lines()) {
+        let Some(line) = assignment(&place, line) else {
+            if !text::uncommented(line).is_empty() {
+                draft.lost(&place, "this line", "it is not of the form `name=value`");
+            }
+            continue;
+        };
+        let is_global = !raw.starts_with(char::is_whitespace) && is_in(GLOBAL, &line.name);
+        match services.last_mut() {
+            _ if line.name == "virtual" => services.push(Block(vec![line])),
+            Some(service) if !is_global => service.0.push(line),
+            _ => global.0.push(line),
+        }
+    }
+    for own in &services {
+        match service(draft, own, &global) {
+            Ok(balancer) => {
+                balancer.add_to(draft);
+                own.report_unused(draft, "ldirectord.cf");
+            }
+            Err(why) => {
+                let head = &own.0[0];
+                draft.lost(&head.place, &format!("virtual={}", shorten(head.value())), &why);
+            }
+        }
+    }
+    global.report_unused(draft, "ldirectord.cf");
+}
+
+fn service(draft: &mut Draft, own: &Block<'_>, global: &Block<'_>) -> Result<Balancer, String> {
+    let at = match own.value("virtual").unwrap_or("") {
+        mark if mark.parse::<u32>().is_ok() => Err(FIREWALL_MARK),
+        written => Endpoint::parse(written),
+    };
+    let mut balancer = Balancer::new(&own.0[0].place, at)?;
+    // ldirectord's defaults.
+    let usual = if balancer.port == 53 { "udp" } else { "tcp" };
+    balancer.protocol(own.value("protocol").unwrap_or(usual))?;
+    "wrr".clone_into(&mut balancer.schedule);
+    if own.value("checktype") == Some("off") {
+        return Err("`checktype=off` disabled it".to_owned());
+    }
+    if let Some(line) = own.get("scheduler") {
+        balancer.schedule(draft, &line.place, line.value());
+    }
+    balancer.name = own.value("servicename").map(str::to_owned);
+    balancer.sticky = own.time("persistent");
+    if let Some(line) = own.get("fallback").or(global.get("fallback")) {
+        balancer.emergency(
+            draft,
+            &line.place,
+            Endpoint::parse(line.value().split_whitespace().next().unwrap_or("")),
+        );
+    }
+    let probe = check::read(draft, &balancer, own, global);
+    for line in own.all("real") {
+        if let Err(why) = real(draft, line, &probe, &mut balancer.servers) {
+            let at = line.written.split_whitespace().next().unwrap_or("");
+            draft.lost(&line.place, &format!("real={}", shorten(at)), why);
+        }
+    }
+    Ok(balancer)
+}
+
+/// `ADDRESS[->ADDRESS][:PORT] [METHOD] [WEIGHT] ["REQUEST", "RECEIVE"]`
+fn real(
+    draft: &mut Draft,
+    line: &Assignment<'_>,
+    probe: &Probe,
+    servers: &mut Vec<Server>,
+) -> Result<(), &'static str> {
+    let (place, mut probe) = (&line.place, probe.clone());
+    let mut parts = line.written.split('"');
+    let mut words = parts.next().unwrap_or("").split_whitespace();
+    let (written, mut forward, mut share) = (words.next().unwrap_or(""), Forward::Direct, 1);
+    for word in words {
+        match Forward::parse(word) {
+            Some(method) => forward = method,
+            // The option of ipvsadm, written here by mistake.
+            None if word == "-w" => {}
+            None if word.starts_with(|c: char| c.is_ascii_digit()) => {
+                share = weight(draft, place, word);
+            }
+            None => return Err("its forwarding method is not `gate`, `masq` or `ipip`"),
+        }
+    }
+    if let (Some(request), Some(receive)) = (parts.next(), parts.nth(1)) {
+        if probe.kind.starts_with("http") {
+            probe.request(draft, place, request);
+            probe.expect(draft, place, receive);
+        } else {
+            draft.note(place, "the server's own request", "it is imported only for HTTP checks");
+        }
+    }
+    let server =
+        |at| Server { place: place.clone(), at, forward, weight: share, probe: probe.clone() };
+    let Some((first, last)) = written.split_once("->") else {
+        servers.push(server(Endpoint::parse(written)?));
+        return Ok(());
+    };
+    let (first, last) = (Endpoint::parse(first)?, Endpoint::parse(last)?);
+    let range = match (first.address, last.address) {
+        (IpAddr::V4(from), IpAddr::V4(to)) if from <= to => from..=to,
+        _ => return Err("a range must go from an IPv4 address to a higher one"),
+    };
+    if range.clone().nth(SERVERS_MAX.saturating_sub(servers.len())).is_some() {
+        return Err("the range has more servers than a cluster may have");
+    }
+    servers.extend(range.map(|ip: Ipv4Addr| server(Endpoint { address: ip.into(), ..last })));
+    Ok(())
+}

@@ -1,0 +1,247 @@
+//! Piranha's `lvs.cf`: two directors, their VIPs, and virtual services with their real servers.
+
+use super::assignment::{Assignment, Block};
+use super::haresources::NO_ADDRESS;
+use super::{File, text};
+use crate::model::balancer::{
+    Balancer, Endpoint, FIREWALL_MARK, Forward, NO_PROGRAM, Probe, Server, port, weight,
+};
+use crate::model::draft::{Draft, Failback, Fault, Group, Member, Place, Timing, shorten};
+use crate::model::network::{Interface, Medium, NodeAddress, Traffic, Vip, prefix};
+
+const FORMAT: &str = "lvs.cf";
+
+/// `KIND NAME { ... }`, or the whole file.
+#[derive(Debug, Default)]
+struct Part<'a> {
+    place: Place,
+    kind: &'a str,
+    name: &'a str,
+    lines: Block<'a>,
+    inner: Vec<Part<'a>>,
+}
+
+impl Part<'_> {
+    fn was(&self) -> String {
+        format!("{} {}", shorten(self.kind), shorten(self.name))
+    }
+
+    fn check_active(&self) -> Result<(), &'static str> {
+        let is_active = self.lines.value("active") != Some("0");
+        is_active.then_some(()).ok_or("`active = 0` disabled it")
+    }
+}
+
+/// Whether the file names the primary director, and Piranha's kind of service or a virtual one.
+pub(crate) fn is_piranha(text: &str) -> bool {
+    let lines =
+        text::numbered("", text).filter_map(|(place, line)| Assignment::parse(&place, line));
+    let lines = Block(lines.collect());
+    let is_virtual = |(_, line): (Place, &str)| {
+        line.split_whitespace().next() == Some("virtual") && line.ends_with('{')
+    };
+    lines.get("primary").is_some()
+        && (matches!(lines.value("service"), Some("lvs" | "fos"))
+            || text::lines("", text).any(is_virtual))
+}
+
+fn parse<'a>((file, text): File<'a>) -> Result<Part<'a>, Fault> {
+    let mut whole = Part { place: Place::new(file, 1), ..Part::default() };
+    let mut open: Vec<Part<'a>> = Vec::new();
+    for (place, line) in text::numbered(file, text) {
+        let line = text::uncommented(line);
+        if let Some(assignment) = Assignment::parse(&place, line) {
+            open.last_mut().unwrap_or(&mut whole).lines.0.push(assignment);
+        } else if let Some(head) = line.strip_suffix('{').filter(|_| open.len() < 2) {
+            let (kind, name) = head.split_once(char::is_whitespace).unwrap_or((head, ""));
+            open.push(Part { place, kind, name: name.trim(), ..Part::default() });
+        } else if let Some(part) = open.pop_if(|_| line == "}") {
+            open.last_mut().unwrap_or(&mut whole).inner.push(part);
+        } else if !line.is_empty() {
+            let next = "write `name = value`, or check the braces of `virtual` and `server`";
+            return Err(Fault::new(&place, "this line is not valid in Piranha's lvs.cf", next));
+        }
+    }
+    let Some(part) = open.pop() else { return Ok(whole) };
+    let what = format!("the block `{}` is not closed", part.was());
+    Err(Fault::new(&part.place, what, "close it with `}`"))
+}
+
+/// Reads the first file. The other director has a copy of it.
+pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<(), Fault> {
+    let Some((first, others)) = files.split_first() else { return Ok(()) };
+    for (file, _) in others.iter().filter(|(_, text)| *text != first.1) {
+        let why = format!("{} differs, and is the one imported", first.0);
+        draft.lost(&Place::new(file, 1), FORMAT, &why);
+    }
+    let whole = parse(*first)?;
+    let global = &whole.lines;
+    let forward = global.parsed("network", Forward::parse).unwrap_or(Forward::Nat);
+    let mut vips: Vec<Vip> = Vec::new();
+    for part in &whole.inner {
+        match service(draft, part, forward) {
+            Ok(balancer) => {
+                let new = vip(draft, &part.lines, "address", "vip_nmask");
+                vips.extend(new.filter(|new| vips.iter().all(|vip| vip.address != new.address)));
+                balancer.add_to(draft);
+                part.lines.report_unused(draft, FORMAT);
+            }
+            Err(why) => draft.lost(&part.place, &part.was(), &why),
+        }
+    }
+    if forward == Forward::Nat {
+        vips.extend(vip(draft, global, "nat_router", "nat_nmask"));
+    }
+    directors(draft, &whole);
+    let group = Group {
+        name: draft.fresh("directors"),
+        place: whole.place.clone(),
+        members: vips.into_iter().map(Member::Vip).collect(),
+        prefer: draft.nodes.iter().map(|node| node.name.clone()).collect(),
+        failback: Some(Failback::Manual),
+        ..Group::default()
+    };
+    draft.group(group);
+    global.report_unused(draft, FORMAT);
+    Ok(())
+}
+
+/// Adds both nodes, their addresses and their timing.
+fn directors(draft: &mut Draft, whole: &Part<'_>) {
+    let (global, place) = (&whole.lines, &whole.place);
+    for used in ["service", "backup_active", "heartbeat"] {
+        global.get(used);
+    }
+    let is_first = draft.nodes.is_empty();
+    let nodes = ["Piranha's primary director", "Piranha's backup director"]
+        .map(|remark| is_first.then(|| draft.unnamed(0, remark)));
+    for names in [["primary", "backup"], ["primary_private", "backup_private"]] {
+        let own = |(name, node): (&str, &Option<String>)| {
+            let address: std::net::IpAddr = global.parsed(name, |value| value.parse().ok())?;
+            (!address.is_unspecified()).then(|| NodeAddress { node: node.clone(), address })
+        };
+        let addresses: Vec<_> = names.into_iter().zip(&nodes).filter_map(own).collect();
+        if let Some(line) = global.0.iter().find(|line| line.name == names[0])
+            && !addresses.is_empty()
+        {
+            let (traffic, place) = (Traffic::Udp, line.place.clone());
+            draft.media.push(Medium { traffic, interface: None, addresses, place });
+        }
+    }
+    draft.udp_port = draft.udp_port.or(global.parsed("heartbeat_port", port)).or(Some(539));
+    if global.time("keepalive").and(global.time("deadtime")).is_none() {
+        draft.guessed(
+            place,
+            "keepalive and deadtime",
+            "one of them is not set: kodo's defaults apply to both",
+        );
+    }
+    if let (Some(keepalive), Some(deadtime)) = (global.time("keepalive"), global.time("deadtime")) {
+        let source = format!("from {}", place.file);
+        let place = global.get("deadtime").map(|line| line.place.clone());
+        draft.timing.get_or_insert(Timing {
+            keepalive,
+            deadtime,
+            source,
+            place,
+            ..Timing::default()
+        });
+    }
+}
+
+/// `ADDRESS INTERFACE`, with the netmask from another line.
+fn vip(draft: &mut Draft, lines: &Block<'_>, name: &str, mask: &str) -> Option<Vip> {
+    let line = lines.get(name)?;
+    let mut words = line.value().split_whitespace();
+    let Ok(address) = words.next()?.parse() else {
+        draft.lost(&line.place, &line.shown(), NO_ADDRESS);
+        return None;
+    };
+    let prefix = lines.parsed(mask, |mask| prefix(address, mask));
+    Some(Vip::new((address, prefix), words.next().and_then(Interface::parse), &line.place))
+}
+
+fn service(draft: &mut Draft, part: &Part<'_>, forward: Forward) -> Result<Balancer, String> {
+    let own = &part.lines;
+    if part.kind != "virtual" {
+        return Err("only `virtual` blocks are imported: write a `[[service]]` instead".to_owned());
+    }
+    part.check_active()?;
+    let host = own.value("address").and_then(|text| text.split_whitespace().next()).unwrap_or("");
+    let at = Endpoint::of(host, own.value("port").unwrap_or("80"));
+    let is_marked = own.value("fwmark").is_some_and(|mark| mark != "0");
+    let mut balancer = Balancer::new(&part.place, if is_marked { Err(FIREWALL_MARK) } else { at })?;
+    balancer.protocol(own.value("protocol").unwrap_or("tcp"))?;
+    balancer.name = Some(part.name.to_owned()).filter(|name| !name.is_empty());
+    balancer.sticky = own.time("persistent");
+    if let Some(line) = own.get("scheduler") {
+        balancer.schedule(draft, &line.place, line.value());
+    }
+    if let Some(line) = own.get("sorry_server") {
+        balancer.emergency(draft, &line.place, Endpoint::parse(line.value()));
+    }
+    let probe = check(draft, own, balancer.udp);
+    for name in ["timeout", "reentry", "scheduler"]
+        .into_iter()
+        .filter(|name| own.0.iter().all(|setting| setting.name != *name))
+    {
+        draft.guessed(&part.place, name, "it is not set: kodo's default applies");
+    }
+    for server in &part.inner {
+        let lines = &server.lines;
+        let at =
+            Endpoint::of(lines.value("address").unwrap_or(""), lines.value("port").unwrap_or(""));
+        match server.check_active().and(at) {
+            Ok(at) => {
+                let weight =
+                    lines.get("weight").map_or(1, |line| weight(draft, &line.place, line.value()));
+                let (place, probe) = (server.place.clone(), probe.clone());
+                balancer.servers.push(Server { place, at, forward, weight, probe });
+                lines.report_unused(draft, FORMAT);
+            }
+            Err(why) => draft.lost(&server.place, &server.was(), why),
+        }
+    }
+    Ok(balancer)
+}
+
+fn check(draft: &mut Draft, own: &Block<'_>, udp: bool) -> Probe {
+    let kind = if udp { "udp" } else { "tcp" };
+    let mut probe = Probe { kind, timeout: own.time("timeout"), ..Probe::default() };
+    if let Some(line) = own.get("send_program") {
+        draft.lost(&line.place, "send_program", NO_PROGRAM);
+        probe.stand_in(udp, "the old check was a program");
+        return probe;
+    }
+    let Some(line) = own.get("send") else { return probe };
+    let send = line.value().replace("\\r", "\r").replace("\\n", "\n").replace("\\t", "\t");
+    match send.split_whitespace().collect::<Vec<_>>()[..] {
+        _ if udp => {
+            probe.send = Some(send.clone());
+            probe.body = own.value("expect").filter(|text| *text != "*").map(str::to_owned);
+        }
+        ["GET" | "HEAD", path, ref headers @ ..] => {
+            probe.kind = "http";
+            probe.request(draft, &line.place, path);
+            let mut host = headers.iter().skip_while(|word| !word.eq_ignore_ascii_case("host:"));
+            probe.host = host.nth(1).map(|host| (*host).to_owned());
+            let Some(line) = own.get("expect") else { return probe };
+            match line.value().split_whitespace().collect::<Vec<_>>()[..] {
+                [version, status, ..] if version.starts_with("HTTP") => {
+                    probe.status = status.parse().ok();
+                }
+                [word] if word.starts_with("HTTP") || word == "*" => {
+                    let why = "any answer was good; now its status must be below 400";
+                    draft.note(&line.place, "expect", why);
+                }
+                _ => probe.expect(draft, &line.place, line.value()),
+            }
+        }
+        _ => {
+            let why = "a TCP check only connects: it stands in for this one, marked REPLACE";
+            draft.lost(&line.place, "send", why);
+            probe.stand_in(udp, "the old check sent a request");
+        }
+    }
+    probe
+}

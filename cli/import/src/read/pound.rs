@@ -1,0 +1,206 @@
+//! `pound.cfg` of versions 2 and 4. A listener becomes a `[[proxy]]`, and a service a route.
+//!
+//! What restricts access is never dropped on its own: its whole service or listener is left out.
+
+mod conditions;
+mod headers;
+mod language;
+mod route;
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use headers::Headers;
+use language::Directive;
+
+use super::File;
+use crate::model::balancer::{Endpoint, NO_EQUIVALENT, port};
+use crate::model::draft::{Draft, Fault, Place, listed, quoted};
+use crate::model::proxy::Proxy;
+use crate::model::reasons::reason;
+use crate::model::section::{Section, set};
+use crate::model::time::Time;
+
+pub(crate) use language::is_pound;
+
+/// Limit of listeners, and of the routes of one: far more than real files have.
+const LISTENERS_MAX: usize = 64;
+const ROUTES_MAX: usize = 256;
+
+/// The methods that each level of `xHTTP` adds.
+const METHODS: [&str; 5] = [
+    "GET HEAD POST",
+    "PUT PATCH DELETE",
+    "LOCK UNLOCK PROPFIND PROPPATCH SEARCH MKCOL MOVE COPY OPTIONS TRACE MKACTIVITY CHECKOUT MERGE \
+     REPORT",
+    "SUBSCRIBE UNSUBSCRIBE NOTIFY BPROPFIND BPROPPATCH POLL BMOVE BCOPY BDELETE CONNECT",
+    "RPC_IN_DATA RPC_OUT_DATA",
+];
+
+/// The global directives. Each applies to the blocks after it.
+#[derive(Clone, Copy, Debug, Default)]
+struct Defaults<'a> {
+    /// All directives of the file, for backends that are used by name.
+    top: &'a [Directive],
+    timeout: Option<Time>,
+    client: Option<Time>,
+    ignore_case: bool,
+}
+
+/// Reads the files of all nodes. Returns the paths of those among `others` that they include.
+pub(crate) fn read(
+    draft: &mut Draft,
+    files: &[File<'_>],
+    others: &[File<'_>],
+) -> Result<BTreeSet<String>, Fault> {
+    let all = [files, others].concat();
+    let parts = language::parts(files, &all);
+    for file in files.iter().filter(|(path, _)| !parts.contains(*path)) {
+        let top = language::parse(draft, *file, &all)?;
+        configuration(draft, &top);
+    }
+    Ok(parts)
+}
+
+fn configuration(draft: &mut Draft, top: &[Directive]) {
+    let mut defaults = Defaults {
+        top,
+        timeout: Some(Time(15_000)),
+        client: Some(Time(10_000)),
+        ignore_case: false,
+    };
+    let (mut listeners, mut shared) = (Vec::new(), Vec::new());
+    for line in top {
+        match (line.name.as_str(), Time::read(line.value())) {
+            ("listenhttp" | "listenhttps", _) => listeners.push((line, defaults)),
+            ("service", _) => shared.extend(route::read(draft, line, defaults)),
+            ("timeout", Some(time)) => defaults.timeout = Some(time),
+            ("client", Some(time)) => defaults.client = Some(time),
+            ("ignorecase", _) => defaults.ignore_case = line.is_on(),
+            // Read where it is used.
+            ("backend" | "loglevel", _) => {}
+            _ => unused(draft, line),
+        }
+    }
+    for (block, defaults) in listeners {
+        if let Err((place, why)) = listener(draft, block, defaults, &shared) {
+            draft.lost(&place, &format!("the listener at {}", block.place), &why);
+        }
+    }
+}
+
+/// Why a block is left out, and the line that causes it.
+type Refusal = (Place, String);
+
+fn refuse<T>(line: &Directive, why: &str) -> Result<T, Refusal> {
+    Err((line.place.clone(), format!("{}: {why}", line.shown())))
+}
+
+/// Reports a directive without an equivalent.
+fn unused(draft: &mut Draft, line: &Directive) {
+    let name = if line.name.starts_with("err") { "err" } else { &line.name };
+    match reason("pound.cfg lost", name) {
+        Some(why) => draft.lost(&line.place, &line.shown(), why),
+        None => {
+            draft.note(
+                &line.place,
+                &line.shown(),
+                reason("pound.cfg", name).unwrap_or(NO_EQUIVALENT),
+            );
+        }
+    }
+}
+
+/// Adds a listener. `shared` are the services outside of all listeners, which are tried last.
+fn listener(
+    draft: &mut Draft,
+    block: &Directive,
+    defaults: Defaults<'_>,
+    shared: &[Section],
+) -> Result<(), Refusal> {
+    let is_tls = block.name == "listenhttps";
+    let (mut address, mut number) = (IpAddr::from([0; 4]), if is_tls { 443 } else { 80 });
+    let mut section = Section::new("[[proxy]]", &block.place, "");
+    let (mut certificates, mut level, mut headers) = (Vec::new(), 0, Headers::default());
+    let keys = &mut section.keys;
+    keys.extend(defaults.client.map(|time| ("client_timeout", quoted(time))));
+    for line in &block.inner {
+        let value = line.value();
+        match line.name.as_str() {
+            "address" if value == "*" => {}
+            "address" => {
+                address = Endpoint::of(value, "").or_else(|why| refuse(line, why))?.address;
+            }
+            "port" => number = port(value).map_or_else(|| refuse(line, "not a port"), Ok)?,
+            "cert" => certificates.push(value),
+            "xhttp" if let Ok(number @ 0..=4) = value.parse() => level = number,
+            "client" if let Some(time) = Time::read(value) => {
+                set(keys, "client_timeout", quoted(time));
+            }
+            "maxrequest" | "maxuri" if value == "0" => {}
+            "maxrequest" if let Ok(bytes) = value.parse::<u64>() => {
+                set(keys, "max_body", size(bytes));
+            }
+            "maxuri" if let Ok(bytes) = value.parse::<u32>() => {
+                set(keys, "max_url", bytes.to_string());
+            }
+            "rewritelocation" if value == "2" || line.is_on() => {}
+            "rewritelocation" => set(keys, "rewrite_location", "false"),
+            "loglevel" => {}
+            "clientcert" if value.starts_with('0') => {}
+            "clientcert" => return refuse(line, "client certificates are not supported"),
+            "service" => section.inner.extend(route::read(draft, line, defaults)),
+            _ if headers.read(draft, line) => {}
+            _ => unused(draft, line),
+        }
+    }
+    let log_level = block.inner.iter().chain(defaults.top).find(|line| line.name == "loglevel");
+    if let Some(line) = log_level.filter(|line| !["0", "null"].contains(&line.value())) {
+        set(&mut section.keys, "request_log", "true");
+        draft.request_log(&line.place);
+    }
+    section.inner.extend_from_slice(shared);
+    let mut first = vec![("port", number.to_string())];
+    if is_tls {
+        let mark = "REPLACE: their paths on the host that builds the image";
+        first.push(("certificates", format!("[{}]   # {mark}", listed(&certificates))));
+    }
+    let methods = METHODS[..=level].iter().flat_map(|added| added.split(' '));
+    first.push(("methods", format!("[{}]   # xHTTP {level}", listed(methods))));
+    section.keys.splice(..0, first);
+    section.keys.extend(headers.keys());
+    section.was = format!("the listener {}", Endpoint { address, port: Some(number) });
+    let is_same = |known: &&Proxy| {
+        let is_any = known.address.is_unspecified() && address.is_unspecified();
+        known.port == number && (is_any || known.address == address)
+    };
+    let why = match draft.proxies.iter().find(is_same) {
+        // Each node has a copy of the file, and one listener serves IPv4 and IPv6.
+        Some(known) if known.section.same(&section) => return Ok(()),
+        Some(known) => format!("{} differs, and is the one imported", known.section.place),
+        None if address.is_loopback() => {
+            "it listens on loopback, and a proxy listens on a VIP: write that in `Address`"
+                .to_owned()
+        }
+        None if is_tls && certificates.is_empty() => "it has no `Cert`".to_owned(),
+        None if section.inner.is_empty() => "it has no service that can be imported".to_owned(),
+        None if draft.proxies.len() == LISTENERS_MAX || section.inner.len() > ROUTES_MAX => {
+            format!(
+                "at most {LISTENERS_MAX} listeners with {ROUTES_MAX} services each are imported"
+            )
+        }
+        None => {
+            draft.proxies.push(Proxy { address, port: number, section });
+            return Ok(());
+        }
+    };
+    Err((block.place.clone(), why))
+}
+
+/// A size for the cluster file, rounded up to whole KiB.
+fn size(bytes: u64) -> String {
+    match bytes.div_ceil(1 << 10) {
+        kib if kib % (1 << 10) == 0 => format!("\"{}M\"", kib >> 10),
+        kib => format!("\"{kib}K\""),
+    }
+}

@@ -1,0 +1,154 @@
+//! Makes the service that runs a site's files, with the VIPs and the health check that it had.
+
+use std::collections::BTreeSet;
+
+use super::{Program, Site};
+use crate::model::behaviour::Watch;
+use crate::model::draft::{Draft, Group, Member, Place, Service, Table, Words, listed, quoted};
+use crate::model::network::Vip;
+
+/// Adds the service that runs the site's files to the draft, or completes the one that Heartbeat or
+/// Pacemaker named. `is_alone` means that no other program is imported.
+pub(super) fn add(site: Site<'_>, program: Program, place: Place, is_alone: bool) {
+    let Site { draft, tree, port, addresses, ports, .. } = site;
+    let recipe = program.name();
+    let probe = take_watches(draft, recipe, is_alone);
+    let directory = format!("{recipe}-files");
+    draft.files.extend(tree.into_files_below(&directory));
+    let remark = if site.is_incomplete {
+        "REPLACE: the notes name files to add there, or lines to change"
+    } else {
+        "the old files at their old paths; changes are marked `kodo:`"
+    };
+    let mut words =
+        vec![("files", format!("\"{directory}\"   # {remark}")), ("files_at", quoted("/"))];
+    let others = BTreeSet::from_iter(ports.into_iter().filter(|other| *other != port));
+    words.extend(
+        (!others.is_empty()).then(|| ("other_ports", format!("{:?}", Vec::from_iter(others)))),
+    );
+    words.push((
+        "open_files",
+        format!("{}   # its own files set the limits", kodo_config::haproxy::OPEN_FILES),
+    ));
+    words.extend(site.logs_requests.then(|| ("request_log", "true".to_owned())));
+    let lists = [("debian", site.packages), ("keep", site.keep), ("writable", site.writable)];
+    words.extend(
+        lists
+            .iter()
+            .filter(|(_, all)| !all.is_empty())
+            .map(|(key, all)| (*key, format!("[{}]", listed(all)))),
+    );
+
+    // Heartbeat and Pacemaker name the service themselves.
+    for member in draft.groups.iter_mut().flat_map(|group| &mut group.members) {
+        if let Member::Service(known) = member
+            && known.recipe == recipe
+        {
+            (known.port, known.is_carried) = (Some(port), true);
+            return known.words.extend(words);
+        }
+    }
+    let public = Vec::from_iter(
+        addresses.into_iter().filter(|address| !address.is_some_and(|ip| ip.is_loopback())),
+    );
+    if draft.vips().next().is_none() {
+        let mut vips = Vec::from_iter(
+            BTreeSet::from_iter(public.iter().flatten())
+                .into_iter()
+                .map(|address| Vip::new((*address, None), None, &place)),
+        );
+        vips.extend(vips.is_empty().then(|| Vip::placeholder(&place)));
+        let name = draft.fresh("front");
+        draft.group(Group {
+            name,
+            place: place.clone(),
+            members: vips.into_iter().map(Member::Vip).collect(),
+            ..Group::default()
+        });
+    }
+    let is_bound = |vip: &Vip| {
+        public.iter().any(|listened| listened.is_none_or(|address| address == vip.address))
+    };
+    let listens_on_vip = draft.vips().any(is_bound);
+    // The groups with a VIP on which it listens; if there is none, all groups with a VIP.
+    let serves = |at: &usize| {
+        draft.groups[*at]
+            .members
+            .iter()
+            .filter_map(Member::vip)
+            .any(|vip| !listens_on_vip || is_bound(vip))
+    };
+    let homes = Vec::from_iter((0..draft.groups.len()).filter(serves));
+    let service = Service {
+        name: draft.fresh(recipe),
+        was: program.file().to_owned(),
+        recipe,
+        port: Some(port),
+        is_carried: true,
+        words,
+        probe,
+        place,
+        ..Service::default()
+    };
+    add_on_all_nodes(draft, service, &homes);
+}
+
+/// Adds a service that runs on all nodes, and lets the groups at the positions `homes` run only
+/// where it is healthy. It joins the group if there is just one, which has no volume and promotes
+/// nothing; otherwise it gets its own group and colocations.
+fn add_on_all_nodes(draft: &mut Draft, mut service: Service, homes: &[usize]) {
+    if let [home] = *homes
+        && let group @ Group { promotes: None, .. } = &mut draft.groups[home]
+        && group.volume().is_none()
+    {
+        service.words.push(("mode", quoted("everywhere")));
+        return group.members.insert(0, Member::Service(service));
+    }
+    let (name, place) = (draft.fresh(&format!("all-{}", service.name)), service.place.clone());
+    for home in homes {
+        let group = draft.groups[*home].name.clone();
+        let keys =
+            vec![("group", quoted(&group)), ("with", quoted(&name)), ("score", quoted("must"))];
+        draft.table(Table {
+            place: place.clone(),
+            was: format!("{group} with {}", service.name),
+            header: "[[colocation]]",
+            keys,
+            groups: vec![group, name.clone()],
+        });
+    }
+    draft.group(Group {
+        name,
+        place,
+        members: vec![Member::Service(service)],
+        clones: Some(quoted("all")),
+        ..Group::default()
+    });
+}
+
+/// Takes keepalived's checks of a program, and returns the keys of its health check. If it `is_alone`, the
+/// only script is taken for its check even if that does not name it.
+fn take_watches(draft: &mut Draft, recipe: &str, is_alone: bool) -> Words {
+    let all = &mut draft.behaviour.watches;
+    // Each node's file has a copy.
+    let is_only = is_alone
+        && all.iter().all(|watch| {
+            watch.text == all[0].text && watch.process.is_none() && watch.program.is_none()
+        });
+    let own = Vec::from_iter(all.extract_if(.., |watch| is_only || watch.text.contains(recipe)));
+    for Watch { place, was, process, probe, .. } in &own {
+        let times = if *probe == own[0].probe {
+            "its times".to_owned()
+        } else {
+            format!("the times of {}", own[0].place)
+        };
+        let why = format!(
+            "the health check of {recipe} has {times}, and tests whether {recipe} answers. A failure moves the VIP, whatever the `weight`, and restarts {recipe}"
+        );
+        match process {
+            Some(_) => draft.note(place, was, &why),
+            None => draft.dropped(place, was, &format!("the script does not run: {why}")),
+        }
+    }
+    own.into_iter().next().map(|watch| watch.probe).unwrap_or_default()
+}

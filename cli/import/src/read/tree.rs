@@ -1,0 +1,236 @@
+//! Finds the files of the old machine on this host, and collects them by their old paths.
+//!
+//! A file is looked for in a copy of the machine, if the configuration is below its `etc`, `usr` or `opt`; then
+//! relative to the configuration; then by its name, beside the configuration or among the given files.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use super::{File, text};
+use crate::model::Source;
+use crate::model::draft::Place;
+
+/// Lists what matches a pattern on this host, and all below each directory. It follows no link.
+pub type Find<'a> = &'a dyn Fn(&str) -> Result<Vec<(String, Found)>, String>;
+
+/// What is at a path.
+#[derive(Clone, Debug)]
+pub enum Found {
+    /// A file, with its content.
+    File(Vec<u8>),
+    /// A symbolic link, with its target.
+    Link(String),
+}
+
+/// Limit of links that are followed for one reference.
+const LINKS: usize = 4096;
+/// Limit of links in a row.
+const DEPTH: usize = 8;
+
+pub(crate) struct Tree<'a> {
+    find: Find<'a>,
+    given: &'a [File<'a>],
+    /// The program's directory on the old machine, and on this host. Each ends with a slash, or is empty.
+    home: (String, &'a str),
+    /// The directory of relative paths on a node, and on this host.
+    prefix: Option<(&'static str, &'a str)>,
+    /// By their old paths.
+    files: BTreeMap<String, Source>,
+    /// Given files whose old paths are known.
+    placed: BTreeMap<String, Source>,
+    /// The given files that are among them.
+    used: BTreeSet<&'a str>,
+}
+
+/// Splits a path into its directory, with the final slash, and its file name.
+fn split(path: &str) -> (&str, &str) {
+    path.split_at(path.rfind('/').map_or(0, |at| at + 1))
+}
+
+/// The directories above `home` that may be a copy of the old machine's root, the nearest first. `usual`
+/// is the program's directory on Debian.
+fn roots<'a>(home: &'a str, usual: &str) -> impl Iterator<Item = &'a str> {
+    let program = usual.trim_start_matches("/etc/").trim_end_matches('/');
+    let splits =
+        home.rmatch_indices('/').map(|(at, _)| at + 1).chain([0]).map(|at| home.split_at(at));
+    let is_top = move |below: &str| match below.split_once('/') {
+        Some(("etc", _)) => true,
+        // This host's own /opt may have any copy.
+        Some(("usr" | "opt", rest)) => {
+            !program.is_empty() && rest.split('/').take(3).any(|name| name.starts_with(program))
+        }
+        _ => false,
+    };
+    splits.filter(move |(_, below)| is_top(below)).map(|(root, _)| root)
+}
+
+/// Makes `path` absolute, and resolves `.` and `..`. A relative path starts at `directory`.
+pub(crate) fn absolute(directory: &str, path: &str) -> String {
+    let mut parts = Vec::new();
+    for part in directory.split('/').filter(|_| !path.starts_with('/')).chain(path.split('/')) {
+        match part {
+            "" | "." => {}
+            ".." => _ = parts.pop(),
+            _ => parts.push(part),
+        }
+    }
+    format!("/{}", parts.join("/"))
+}
+
+impl<'a> Tree<'a> {
+    /// `old_path` is where the old machine had the main file.
+    pub(crate) fn new(
+        old_path: &str,
+        (path, text): File<'a>,
+        given: &'a [File<'a>],
+        find: Find<'a>,
+    ) -> Self {
+        let mut tree = Tree {
+            find,
+            given,
+            home: (split(old_path).0.to_owned(), split(path).0),
+            prefix: None,
+            files: BTreeMap::new(),
+            placed: BTreeMap::new(),
+            used: BTreeSet::new(),
+        };
+        tree.mark_used(text.as_bytes());
+        tree.files
+            .insert(old_path.to_owned(), Source { path: path.to_owned(), bytes: text.into() });
+        tree
+    }
+
+    /// A program that was built from source has `PREFIX/conf/`. Maps the prefix that it has on a node to that one.
+    pub(crate) fn set_prefix(&mut self, on_node: &'static str) {
+        self.prefix = self.home.1.strip_suffix("conf/").map(|here| (on_node, here));
+    }
+
+    /// Marks every given file with this content as used. There may be several, one from each node.
+    fn mark_used(&mut self, bytes: &[u8]) {
+        let text = (bytes.len() <= super::TEXT_MAX).then(|| text::decode(bytes));
+        let copies = self.given.iter().filter(|(_, content)| Some(*content) == text.as_deref());
+        self.used.extend(copies.map(|(path, _)| *path));
+    }
+
+    /// Whether this given file has the same content as the main file, or as a file that was looked
+    /// up.
+    pub(crate) fn uses(&self, file: &File<'_>) -> bool {
+        self.used.contains(file.0)
+    }
+
+    fn look(
+        &self,
+        pattern: &str,
+        depth: usize,
+        links: &mut usize,
+    ) -> Result<Vec<(String, Source)>, String> {
+        if let Some(file) = self.placed.get(pattern) {
+            return Ok(vec![(pattern.to_owned(), file.clone())]);
+        }
+        let ((directory, name), (old_home, home)) = (split(pattern), &self.home);
+        let roots = roots(home, old_home).map(|root| ("/", root));
+        let beside = (!pattern.contains(['*', '?', '['])).then_some((directory, *home));
+        for (old, here) in roots.chain([(&**old_home, *home)]).chain(self.prefix).chain(beside) {
+            let Some(rest) = pattern.strip_prefix(old).filter(|rest| !rest.is_empty()) else {
+                continue;
+            };
+            let (here, mut all) = (here.trim_start_matches("./"), Vec::new());
+            for (path, found) in (self.find)(&(glob::Pattern::escape(here) + rest))? {
+                let at = absolute(old, path.strip_prefix(here).unwrap_or(&path));
+                match found {
+                    Found::File(bytes) => all.push((at, Source { path, bytes })),
+                    Found::Link(_) if depth == DEPTH || *links == LINKS => {
+                        return Err("it has too many symbolic links".into());
+                    }
+                    Found::Link(to) => {
+                        *links += 1;
+                        let to = absolute(split(&at).0, &to);
+                        let found = self.look(&to, depth + 1, links)?;
+                        if found.is_empty() {
+                            return Err(format!("{path} is a link to {to}, which was not found"));
+                        }
+                        all.extend(
+                            found
+                                .into_iter()
+                                .map(|(path, file)| (path.replacen(&to, &at, 1), file)),
+                        );
+                    }
+                }
+            }
+            if !all.is_empty() {
+                return Ok(all);
+            }
+        }
+        let is_meant = |(path, text): &&File<'_>| match beside {
+            Some(_) => split(path).1 == name,
+            None => {
+                !self.used.contains(path)
+                    && (text.contains('{')
+                        || text.contains(":\n")
+                        || split(path).1.ends_with(".nft"))
+                    && glob::Pattern::new(name).is_ok_and(|pattern| pattern.matches(split(path).1))
+            }
+        };
+        Ok(self
+            .given
+            .iter()
+            .filter(is_meant)
+            .map(|(path, text)| {
+                (
+                    absolute(directory, split(path).1),
+                    Source { path: (*path).to_owned(), bytes: (*text).into() },
+                )
+            })
+            .collect())
+    }
+
+    /// Adds the files that match `pattern`, so that they are carried over. Returns the old paths of
+    /// those that were not added before, or the reason why the lookup failed.
+    pub(crate) fn add(&mut self, pattern: &str) -> Result<Vec<String>, String> {
+        let mut found = self.look(&absolute(&self.home.0, pattern), 0, &mut 0)?;
+        if found.is_empty() {
+            return Err("it was not found".into());
+        }
+        found.retain(|(path, _)| !self.files.contains_key(path));
+        found.iter().for_each(|(_, file)| self.mark_used(&file.bytes));
+        let paths = found.iter().map(|(path, _)| path.clone()).collect();
+        self.files.extend(found);
+        Ok(paths)
+    }
+
+    /// The path on this host and the text of each file that matches `pattern`. Unlike
+    /// [`Self::add`], this does not carry the files over.
+    pub(crate) fn texts(&mut self, pattern: &str) -> Result<Vec<(String, String)>, String> {
+        let mut found = self.look(&absolute(&self.home.0, pattern), 0, &mut 0)?;
+        if found.is_empty() {
+            return Err("it was not found".into());
+        }
+        found.sort();
+        found.iter().for_each(|(_, file)| self.mark_used(&file.bytes));
+        Ok(found.into_iter().map(|(_, file)| (file.path, text::decode(&file.bytes))).collect())
+    }
+
+    /// Makes later lookups of `old_path` find this given file.
+    pub(crate) fn place(&mut self, old_path: String, (path, text): File<'_>) {
+        self.placed.insert(old_path, Source { path: path.to_owned(), bytes: text.into() });
+    }
+
+    /// The place of the first line, and the text, of the added file with this old path. Both are
+    /// empty if there is no such file.
+    pub(crate) fn read(&self, path: &str) -> (Place, String) {
+        self.files.get(path).map_or_else(Default::default, |file| {
+            (Place::new(&file.path, 1), text::decode(&file.bytes))
+        })
+    }
+
+    /// Replaces the text of the added file with this old path. Nothing is written to disk.
+    pub(crate) fn write(&mut self, path: &str, text: String) {
+        self.files.entry(path.to_owned()).and_modify(|file| file.bytes = text.into_bytes());
+    }
+
+    /// All added files, each with `directory` put before its old path.
+    pub(crate) fn into_files_below(self, directory: &str) -> impl Iterator<Item = Source> {
+        self.files
+            .into_iter()
+            .map(move |(path, file)| Source { path: format!("{directory}{path}"), ..file })
+    }
+}

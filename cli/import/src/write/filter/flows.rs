@@ -1,0 +1,121 @@
+//! Picks one connection for each old rule that routed, and each pair of LANs. Only now do those LANs have addresses.
+
+use std::net::{IpAddr, Ipv6Addr};
+
+use kodo_config::filter::packet::Packet;
+
+use super::Writer;
+use crate::model::behaviour::Flow;
+use crate::model::firewall::flatten::Decision;
+use crate::model::firewall::packets::{Field, Packets, TCP, TooComplex, UDP, overlap};
+use crate::model::firewall::ranges::Ranges;
+use crate::model::firewall::{Hook, Verdict};
+use crate::write::CLIENT_PORT;
+use crate::write::network::is_unicast;
+
+/// Limit of connections. Each is followed through all rules.
+const FLOWS: usize = 256;
+/// Addresses of a range that are tried for one that is not the cluster's own.
+const CANDIDATES: usize = 64;
+
+impl Writer<'_> {
+    /// Records the connections that the `old` decisions accepted.
+    pub(super) fn record_flows(&mut self, old: &[Decision]) -> Result<(), TooComplex> {
+        let mut translations = Vec::new();
+        for chain in self.chains.iter().filter(|chain| chain.hook == Some(Hook::SourceNat)) {
+            translations.extend(chain.flatten(self.chains, &self.packets(Hook::SourceNat))?);
+        }
+        let lans = Vec::from_iter(self.lans().numbers());
+        let pairs = Vec::from_iter(lans.iter().flat_map(|from| {
+            lans.iter().filter(move |to| *to != from).map(move |to| (*from, *to))
+        }));
+        let accepted = old
+            .iter()
+            .enumerate()
+            .filter(|(_, decision)| decision.has_certain_verdict(&Verdict::Accept));
+        let flow =
+            |((at, Decision { rule, packets }), lans): ((usize, &Decision), &(u128, u128))| {
+                let (packet, point) =
+                    packets.iter().find_map(|packets| self.sample(packets, *lans))?;
+                let decides =
+                    |decision: &&Decision| overlap(&decision.packets, std::slice::from_ref(&point));
+                let translation = translations
+                    .iter()
+                    .find(decides)
+                    .map(|decision| &decision.rule)
+                    .filter(|rule| matches!(rule.verdict, Verdict::Source(_)));
+                let is_first = !old[..at].iter().any(|earlier| decides(&earlier));
+                is_first.then(|| Flow {
+                    place: rule.place.clone(),
+                    was: rule.text.clone(),
+                    packet,
+                    translation: translation.map(|rule| rule.identity()),
+                })
+            };
+        self.draft.behaviour.flows = accepted
+            .flat_map(|decision| pairs.iter().map(move |lans| (decision, lans)))
+            .filter_map(flow)
+            .take(FLOWS)
+            .collect();
+        Ok(())
+    }
+
+    /// One of these packets between hosts behind two LANs, and the set with only that packet.
+    fn sample(
+        &self,
+        packets: &Packets,
+        (from_lan, to_lan): (u128, u128),
+    ) -> Option<(Packet, Packets)> {
+        let [from, to] = packets.versions().find_map(|is_ipv4| {
+            let host =
+                |side, lan| self.host_behind(lan, &packets[side].and(&Ranges::version(is_ipv4)));
+            Some([host(Field::From, from_lan)?, host(Field::To, to_lan)?])
+        })?;
+        let protocols = &packets[Field::Protocol];
+        let protocol = [TCP, UDP]
+            .into_iter()
+            .find(|own| protocols.has(*own))
+            .or(protocols.numbers().next())?;
+        let port = packets[Field::Port].numbers().next()?;
+        let fields = [
+            (Field::In, from_lan),
+            (Field::Out, to_lan),
+            (Field::Translated, 0),
+            (Field::Protocol, protocol),
+            (Field::Port, port),
+        ];
+        let point = fields.into_iter().fold(
+            packets.with(Field::From, Ranges::host(from)).with(Field::To, Ranges::host(to)),
+            |point, (field, value)| point.only(field, &Ranges::of([value])),
+        );
+        let packet = Packet {
+            protocol: protocol.try_into().ok()?,
+            from: (from, CLIENT_PORT).into(),
+            to: (to, port.try_into().ok()?).into(),
+        };
+        (!point.is_empty()).then_some((packet, point))
+    }
+
+    /// One of these addresses that is on a LAN, or behind its routers.
+    fn host_behind(&self, lan: u128, addresses: &Ranges) -> Option<IpAddr> {
+        let own = Ranges::of([lan]);
+        let near = addresses
+            .and(&self.networks_on(&own))
+            .without(&self.networks_on(&self.lans().without(&own)));
+        let far = addresses.without(&self.networks_on(&self.lans()));
+        let gateways = self.network.lans().nth(lan.try_into().ok()?)?.gateways;
+        let far = gateways.iter().map(|gateway| far.and(&Ranges::version(gateway.is_ipv4())));
+        let is_host = |address: &IpAddr| {
+            is_unicast(*address)
+                && !self.network.is_own(*address)
+                && self.draft.vips().all(|vip| vip.address != *address)
+        };
+        let first = |(first, last): (u128, u128)| {
+            (first.midpoint(last)..=last)
+                .take(CANDIDATES)
+                .map(|number| Ipv6Addr::from(number).to_canonical())
+                .find(is_host)
+        };
+        [near].into_iter().chain(far).find_map(|ranges| ranges.iter().find_map(first))
+    }
+}

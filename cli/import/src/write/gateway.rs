@@ -1,0 +1,123 @@
+//! Gives a router a VIP on each interface that had none, such as its uplink or a DMZ. That makes it a LAN.
+
+use std::collections::BTreeSet;
+use std::net::IpAddr;
+
+use kodo_config::cluster::{Cidr, Endpoint};
+
+use super::Known;
+use super::network::Net;
+use crate::model::draft::{Draft, Member};
+use crate::model::firewall::packets::Field;
+use crate::model::firewall::{Rule, Verdict};
+use crate::model::network::{Interface, Vip};
+
+pub(super) fn add_vips(draft: &mut Draft, known: &Known) {
+    // A VIP without an interface may be on any of them.
+    let is_certain = draft.vips().all(|vip| vip.interface.is_some());
+    let home = draft
+        .groups
+        .iter()
+        .position(|group| group.members.iter().any(|member| member.vip().is_some()));
+    let Some(home) = home.filter(|_| is_certain) else { return };
+    let (rules, uplink) =
+        (Vec::from_iter(draft.routing_rules().into_iter().cloned()), draft.uplink());
+    let mut added = 0;
+    for (rule, interface) in rules.iter().flat_map(|rule| {
+        rule.named(Field::In).chain(rule.named(Field::Out)).map(move |interface| (rule, interface))
+    }) {
+        let has_vip = draft.vips().flat_map(|vip| &vip.interface).any(|own| own.is(&interface))
+            || draft.virtual_macs.iter().any(|(name, _)| *name == interface.name);
+        if has_vip || added == kodo_node::limits::PORTS {
+            continue;
+        }
+        let is_uplink = uplink.as_ref() == Some(&interface);
+        let Some(Cidr { address, prefix }) =
+            choose(draft, &rules, &interface, is_uplink.then_some(known))
+        else {
+            return;
+        };
+        let why = "it had no VIP, and a router needs one on each LAN: one is added, marked REPLACE";
+        draft.guessed(&rule.place, &format!("the interface {}", interface.name), why);
+        let doubt = Some(if is_uplink {
+            "a free address on the uplink, and its prefix length"
+        } else {
+            "the address that this LAN's hosts use as their router, and its prefix length"
+        });
+        let vip = Vip {
+            name: interface.name.clone(),
+            doubt,
+            ..Vip::new((address, Some(prefix)), Some(interface), &rule.place)
+        };
+        // The first LAN gets the default gateway.
+        let members = &mut draft.groups[home].members;
+        let first = members.iter().position(|member| member.vip().is_some()).filter(|_| is_uplink);
+        members.insert(first.unwrap_or(members.len()), Member::Vip(vip));
+        added += 1;
+    }
+}
+
+/// The best guess of an address on that interface. Only an uplink gets the operator's additions.
+fn choose(
+    draft: &Draft,
+    rules: &[Rule],
+    interface: &Interface,
+    uplink: Option<&Known>,
+) -> Option<Cidr> {
+    let used = Vec::from_iter(draft.vips().map(|vip| Net::usual(vip.address, vip.prefix)));
+    let on = |side| rules.iter().filter(move |rule| rule.named(side).any(|own| own.is(interface)));
+    let around = |address| Net::around(&[address], &used);
+    let translated = on(Field::Out).filter_map(|rule| {
+        if let Verdict::Source(address) = rule.verdict { address } else { None }
+    });
+    let forwarded = on(Field::In)
+        .filter(|rule| matches!(rule.verdict, Verdict::Destination(_)))
+        .filter_map(|rule| network(rule, Field::To))
+        .map(|cidr| cidr.address);
+    if let Some(net) = translated.chain(forwarded).find_map(around) {
+        return Some(net.of);
+    }
+    let hosts: Vec<Net> = match uplink {
+        Some(known) => {
+            let routers = draft
+                .routes
+                .iter()
+                .filter(|route| route.to.is_none())
+                .map(|route| route.via)
+                .chain(known.gateway);
+            known
+                .nodes
+                .iter()
+                .map(|node| Net::of(node.address, node.prefix))
+                .chain(routers.filter_map(around))
+                .collect()
+        }
+        None => {
+            let named = on(Field::In)
+                .filter_map(|rule| network(rule, Field::From))
+                .chain(on(Field::Out).filter_map(|rule| network(rule, Field::To)));
+            let targets = rules.iter().filter_map(|rule| {
+                if let Verdict::Destination(to) = &rule.verdict {
+                    around(Endpoint::read(to)?.address)
+                } else {
+                    None
+                }
+            });
+            named.map(|cidr| Net::usual(cidr.address, Some(cidr.prefix))).chain(targets).collect()
+        }
+    };
+    let net =
+        hosts.iter().copied().find(|net| net.avoids(&used)).or_else(|| Net::placeholder(&used))?;
+    let taken: BTreeSet<IpAddr> = hosts.iter().map(|net| net.of.address).collect();
+    // The first address is usually the router's, which on an uplink is the provider.
+    let address = net.free(&taken).nth(usize::from(uplink.is_some()))?;
+    Some(Cidr { address, ..net.of })
+}
+
+/// The one IPv4 network or address that a rule names as source or destination.
+fn network(rule: &Rule, side: Field) -> Option<Cidr> {
+    let [only] = &rule.packets[side].networks(true)[..] else { return None };
+    let (address, prefix) =
+        crate::model::network::address(only).filter(|(address, _)| !address.is_unspecified())?;
+    Some(Cidr { address, prefix: prefix.unwrap_or(32) })
+}

@@ -1,0 +1,194 @@
+//! Whether clients still get an answer from the imported cluster, or the report says why not.
+
+use kodo_config::filter::packet::{Packet, follow};
+use kodo_import::{Found, Known, import_with};
+
+use crate::{Files, cluster_of, has, lacks, made, sources, text_of};
+
+const RULES: &str = "*filter\n:FORWARD DROP [0:0]\n-A FORWARD -m state --state ESTABLISHED -j ACCEPT\n-A FORWARD -i ens4 -o ens3 -p tcp --dport 993 -j ACCEPT\n\
+    COMMIT\n*nat\n:POSTROUTING ACCEPT [0:0]\n-A POSTROUTING -o ens3 -j MASQUERADE\nCOMMIT\n";
+
+fn instance(interface: &str, address: &str, more: &str) -> String {
+    format!(
+        "vrrp_instance on_{interface} {{\n interface {interface}\n virtual_ipaddress {{\n {address}/24\n }}\n{more}}}\n"
+    )
+}
+
+fn haproxy(servers: &str) -> String {
+    format!("defaults\n mode tcp\nlisten queue\n bind 10.4.0.9:5672\n{servers}")
+}
+
+/// The report's section on what is lost.
+fn losses(files: Files<'_>) -> String {
+    let notes = made(&sources(files), &Known::default()).expect("a cluster file").0.notes;
+    notes
+        .iter()
+        .filter(|note| note.heading().ends_with("no longer do"))
+        .map(|note| note.to_string() + "\n")
+        .collect()
+}
+
+fn fate(files: Files<'_>, from: &str, to: &str) -> String {
+    let (cluster, [from, to]) =
+        (cluster_of(files), [from, to].map(|end| end.parse().expect("an address")));
+    follow(&cluster, &cluster.nodes[0], Packet { protocol: 6, from, to }, None)
+        .expect("a route")
+        .text
+}
+
+#[test]
+fn gateway_without_a_sync_group_forwards_on_one_node() {
+    let both = instance("ens4", "10.5.0.1", "") + &instance("ens3", "10.4.0.9", "");
+    let files = [("keepalived.conf", &*both), ("rules.v4", RULES)];
+    has(&fate(&files, "10.5.0.70:4000", "203.0.113.5:993"), &["forwarded", "source 10.4.0.9"]);
+    has(&fate(&files, "10.5.0.70:4000", "203.0.113.5:25"), &["dropped"]);
+    assert_eq!(cluster_of(&files).groups.len(), 1);
+    lacks(&losses(&files), &["FORWARD", "POSTROUTING"]);
+    // The rules of a container engine make no router.
+    let containers = RULES.replace("ens3", "docker0");
+    assert_eq!(cluster_of(&[files[0], ("rules.v4", &containers)]).groups.len(), 2);
+}
+
+#[test]
+fn uplink_and_dmz_without_a_vip_become_lans() {
+    let rules = RULES.replacen(
+        "COMMIT",
+        "-A FORWARD -o ens5 -d 10.6.0.25 -p tcp --dport 25 -j ACCEPT\nCOMMIT",
+        1,
+    );
+    let files = [("keepalived.conf", &*instance("ens4", "10.5.0.1", "")), ("rules.v4", &rules)];
+    has(&fate(&files, "10.5.0.70:4000", "203.0.113.5:993"), &["forwarded", "source 192.0.2.2"]);
+    has(
+        &fate(&files, "10.5.0.70:4000", "10.6.0.25:25"),
+        &["forwarded on lan3", "source 10.5.0.70"],
+    );
+    has(&text_of(&files), &["REPLACE: a free address on the uplink", "10.6.0.1/24"]);
+}
+
+#[test]
+fn program_on_loopback_only_answers_no_client() {
+    let vip = instance("ens3", "10.4.0.9", "");
+    for resolver in ["server:\n interface: ::1@5353\n", "server:\n verbosity: 1\n"] {
+        has(
+            &losses(&[("keepalived.conf", &vip), ("unbound.conf", resolver)]),
+            &["nothing answers at 10.4.0.9: unbound listens only on loopback"],
+        );
+    }
+    let front = haproxy(" server near 127.0.0.1:53\n");
+    assert_eq!(
+        losses(&[
+            ("keepalived.conf", &vip),
+            ("unbound.conf", "server:\n verbosity: 1\n"),
+            ("haproxy.cfg", &front)
+        ]),
+        ""
+    );
+}
+
+#[test]
+fn servers_on_the_old_machines_are_named() {
+    let keepalived = "global_defs {\n router_id mill\n}\n".to_owned()
+        + &instance(
+            "ens3",
+            "10.4.0.9",
+            " unicast_src_ip 10.4.0.11\n unicast_peer {\n 10.4.0.12\n }\n",
+        );
+    let proxy = haproxy(
+        " server a MILL.example.org:5673\n server b barn:5673\n server c localhost:5672\n server d shed:5673\n",
+    );
+    let found = losses(&[
+        ("keepalived.conf", &keepalived),
+        ("haproxy.cfg", &proxy),
+        ("hosts", "10.4.0.12 barn\n10.4.0.40 shed\n"),
+    ]);
+    has(
+        &found,
+        &[
+            "server MILL.example.org:5673: it ran",
+            "server barn:5673: it ran",
+            "server localhost:5672: it ran",
+        ],
+    );
+    lacks(&found, &["shed"]);
+}
+
+#[test]
+fn service_without_its_files_would_show_a_sample_page() {
+    for program in ["haproxy", "nginx", "apache2"] {
+        has(&losses(&[("haresources", &format!("mill 10.4.0.9 {program}\n"))]), &["sample page"]);
+    }
+    lacks(
+        &losses(&[("haresources", "mill 10.4.0.9 haproxy\n"), ("haproxy.cfg", &haproxy(""))]),
+        &["sample page"],
+    );
+}
+
+#[test]
+fn other_checks_and_interfaces_are_no_longer_tracked() {
+    let scripts = "vrrp_script power {\n script /opt/ups\n interval 30\n}\nvrrp_script alive {\n script \"pidof haproxy\"\n interval 3\n}\n";
+    let keepalived = scripts.to_owned()
+        + &instance(
+            "ens3",
+            "10.4.0.9",
+            " track_script {\n power\n alive\n }\n track_interface {\n ens3\n ens7\n }\n",
+        );
+    let files = [("keepalived.conf", &*keepalived), ("haproxy.cfg", &haproxy(""))];
+    assert_eq!(cluster_of(&files).services[0].probe.interval.as_secs(), 3);
+    has(&losses(&files), &["vrrp_script power", "track_interface ens7"]);
+    lacks(&losses(&files), &["script alive", "ens3"]);
+}
+
+#[test]
+fn script_may_have_any_name() {
+    for name in ["door_bell", "Door.Bell_2.sh", "q", "_bell"] {
+        let files = [
+            ("haresources", &*format!("mill 10.4.0.9 {name}\n")),
+            (name, "#!/bin/sh\ncase $1 in start) ring;; esac\n"),
+        ];
+        assert_eq!(cluster_of(&files).services.len(), 1, "{name}");
+    }
+}
+
+#[test]
+fn files_are_found_below_a_copied_root() {
+    const SERVER: &str = "server {\n listen 81;\n root pages;\n include /srv/limits;\n}\n";
+    for (main, text, pages) in [
+        (
+            "copy/opt/nginx/conf/nginx.conf",
+            &*format!("events {{}}\nhttp {{\n{SERVER}}}\n"),
+            "copy/opt/nginx/pages",
+        ),
+        ("copy/etc/nginx/conf.d/shop.conf", SERVER, "copy/usr/share/nginx/pages"),
+    ] {
+        let all = [format!("{pages}/a.html"), "copy/srv/limits".to_owned()];
+        let find = |pattern: &str| {
+            Ok(all
+                .iter()
+                .filter(|path| path.starts_with(pattern))
+                .map(|path| (path.clone(), Found::File(Vec::new())))
+                .collect())
+        };
+        let files = import_with(&sources(&[(main, text)]), &Known::default(), &find)
+            .expect("a cluster file")
+            .files;
+        has(
+            &String::from_iter(files.into_iter().map(|file| file.path)),
+            &["nginx-files/usr/share/nginx/pages/a.html", "nginx-files/srv/limits"],
+        );
+    }
+}
+
+/// The model imports neither of the other folders, and they do not import each other.
+#[test]
+fn folders_import_one_way() {
+    let sources = kodo_config::files::read(concat!(env!("CARGO_MANIFEST_DIR"), "/src").as_ref())
+        .expect("the sources");
+    for file in sources.iter().filter(|file| file.path != "lib.rs") {
+        let text = String::from_utf8_lossy(&file.content);
+        lacks(&text, &["super::super"]);
+        for folder in ["read", "write"].into_iter().filter(|folder| !file.path.starts_with(folder))
+        {
+            assert!(!text.contains(&format!("crate::{folder}")), "{} imports {folder}", file.path);
+        }
+    }
+}
