@@ -24,8 +24,11 @@ fn is_name(c: char) -> bool {
 
 /// The length of the name and the `=` with which a text begins, if it does.
 fn assignment(text: &str) -> Option<usize> {
-    let (name, _) = text.split_once(|c| !is_name(c) && !c.is_whitespace() && c != '.')?;
-    text[name.len()..].starts_with('=').then_some(name.len() + 1)
+    let quoted = text.trim_start().strip_prefix('"').and_then(|rest| rest.split_once('"'));
+    let rest = quoted
+        .map_or(text, |(_, rest)| rest)
+        .trim_start_matches(|c: char| is_name(c) || c.is_whitespace() || c == '.');
+    Some(text.len() - rest.strip_prefix('=')?.len())
 }
 
 /// Where the first secret value of a line begins.
@@ -124,9 +127,17 @@ pub fn without_secrets(text: &str) -> String {
 pub(super) fn scrub(message: &str, original: &str, shown: &str) -> String {
     let has =
         |text: &str, word: &str| text.split(|c: char| !c.is_alphanumeric()).any(|own| own == word);
-    replace_runs(message, char::is_alphanumeric, |word| {
-        word.len() >= SHORTEST && has(original, word) && !has(shown, word)
-    })
+    let is_secret = |word: &str| word.len() >= SHORTEST && has(original, word) && !has(shown, word);
+    // A gap in the message's own sentence would give the word away.
+    let prose = |part| {
+        replace_runs(part, char::is_alphanumeric, |word| {
+            is_secret(word) && !word.chars().all(|c| c.is_ascii_lowercase())
+        })
+    };
+    let (start, end) = message.find(['"', '`']).zip(message.rfind(['"', '`'])).unwrap_or((0, 0));
+    prose(&message[..start])
+        + &replace_runs(&message[start..end], char::is_alphanumeric, is_secret)
+        + &prose(&message[end..])
 }
 
 fn replace_runs(text: &str, is_part: fn(char) -> bool, is_hidden: impl Fn(&str) -> bool) -> String {

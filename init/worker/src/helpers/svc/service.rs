@@ -250,7 +250,7 @@ impl Service {
         let root = self.setup.root.as_ref();
         match root {
             Some(root) => {
-                environment.extend(root.environment.iter().map(|pair| pair.expose().to_owned()))
+                environment.extend(root.environment.iter().map(|pair| pair.expose().to_owned()));
             }
             None => environment.push("PATH=/".to_owned()),
         }
