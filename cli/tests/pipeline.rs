@@ -191,7 +191,7 @@ fn check_warns_of_placeholders_and_of_routers_that_cannot_work() {
     for (text, warning) in [
         (format!("# REPLACE: this\n{good}"), "still marked REPLACE: 1\n"),
         (
-            format!("{good}\n[[nat]]\nvip = 'outside'\nfrom = '192.168.0.18'\n"),
+            format!("{good}\n[[nat]]\nvip = 'outside'\nfrom = '192.168.20.11'\n"),
             "own packets are not translated",
         ),
         (parted, "can move to different nodes"),

@@ -116,6 +116,7 @@ pub(crate) fn read(files: &[Recognised<'_>], find: Find<'_>) -> Result<Draft, Fa
     }));
     included.extend(keepalived::read(&mut draft, &keepalived, &parts)?);
     draft.join_routers();
+    draft.put_uplink_first();
     included.extend(site::read(
         &mut draft,
         |program| of(Some(Format::Site(program))),

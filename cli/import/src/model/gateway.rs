@@ -1,5 +1,7 @@
 //! What shows that the old machines were routers, and between which interfaces.
 
+use kodo_config::cluster::Cidr;
+
 use super::draft::{Draft, Group, Member};
 use super::firewall::packets::Field;
 use super::firewall::{Hook, Rule, Verdict};
@@ -9,6 +11,14 @@ use super::network::Interface;
 const VIRTUAL: &str = "docker br- veth virbr vnet lxc lxd cni cali flannel podman tap tun wg ppp vti ipsec zt tailscale";
 
 impl Rule {
+    /// The one IPv4 network or address that it names as source or destination.
+    pub(crate) fn network(&self, side: Field) -> Option<Cidr> {
+        let [only] = &self.packets[side].networks(true)[..] else { return None };
+        let (address, prefix) =
+            super::network::address(only).filter(|(address, _)| !address.is_unspecified())?;
+        Some(Cidr { address, prefix: prefix.unwrap_or(32) })
+    }
+
     /// The Ethernet interfaces that it names for one side of a packet's way.
     pub(crate) fn named(&self, side: Field) -> impl Iterator<Item = Interface> {
         let names = self
@@ -36,9 +46,12 @@ impl Draft {
                 .filter(move |chain| chain.hook == Some(hook))
                 .flat_map(|chain| chain.all_rules(&self.chains))
         };
+        // Where all else is forwarded, the exceptions name the interfaces.
+        let is_open =
+            !self.chains.iter().any(|chain| chain.hook == Some(Hook::Forward) && chain.drops);
         let forwarding = of_hook(Hook::Forward).filter(|rule| {
             rule.verdict == Verdict::Accept
-                || (matches!(rule.verdict, Verdict::Jump(_) | Verdict::Goto(_))
+                || ((is_open || matches!(rule.verdict, Verdict::Jump(_) | Verdict::Goto(_)))
                     && !rule.interfaces.is_empty())
         });
         let translating = of_hook(Hook::SourceNat)
@@ -59,6 +72,8 @@ impl Draft {
         self.routing_rules()
             .into_iter()
             .filter(|rule| matches!(rule.verdict, Verdict::Source(_)))
+            // A rule for one destination leads inside clients back to an inside server.
+            .filter(|rule| rule.network(Field::To).is_none())
             .find_map(|rule| rule.named(Field::Out).next())
     }
 
@@ -102,10 +117,23 @@ impl Draft {
             self.note(&group.place, &format!("the group {}", group.name), &why);
             self.groups[home].members.extend(group.members);
         }
-        // The first LAN gets the default gateway.
-        let uplink = self.uplink();
-        self.groups[home]
-            .members
-            .sort_by_key(|member| Member::vip(member).is_some_and(|vip| vip.interface != uplink));
+    }
+
+    /// Makes the uplink the first LAN, which gets the default gateway if the files name none.
+    pub(crate) fn put_uplink_first(&mut self) {
+        let Some(uplink) =
+            self.uplink().filter(|_| self.routes.iter().all(|route| route.to.is_some()))
+        else {
+            return;
+        };
+        let is_outside = |member: &Member| {
+            member.vip().is_some_and(|vip| vip.interface.as_ref() == Some(&uplink))
+        };
+        for Group { members, .. } in &mut self.groups {
+            let first = members.iter().position(|member| member.vip().is_some());
+            if let Some((first, outside)) = first.zip(members.iter().position(is_outside)) {
+                members[first..=outside].rotate_right(1);
+            }
+        }
     }
 }

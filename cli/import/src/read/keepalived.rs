@@ -19,6 +19,7 @@ use language::{Source, Statement, named};
 use super::File;
 use crate::model::agents::is_secret;
 use crate::model::balancer::NO_EQUIVALENT;
+use crate::model::draft::Table;
 use crate::model::draft::{Draft, Fault, NODES_MAX, Place, Timing, is_host, shorten};
 use crate::model::reasons::reason;
 use crate::model::time::Time;
@@ -188,7 +189,7 @@ fn convert_lvs_timeouts(draft: &mut Draft, line: &Statement) {
         Some(_) => draft.dropped(&place, &was, "another file has other timeouts"),
         None if keys.is_empty() => draft.dropped(&place, &was, "it names no time in seconds"),
         None => {
-            draft.table(crate::model::draft::Table { place, was, header, keys, groups: Vec::new() })
+            draft.table(Table { place, was, header, keys, groups: Vec::new() });
         }
     }
 }

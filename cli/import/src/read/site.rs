@@ -77,6 +77,8 @@ struct Site<'a> {
     port: u16,
     /// Where it listens. `None` means all addresses.
     addresses: BTreeSet<Option<IpAddr>>,
+    /// The Unix sockets at which it listens.
+    sockets: BTreeSet<String>,
     /// Its TCP ports, except large ranges.
     ports: BTreeSet<u16>,
     packages: BTreeSet<String>,
@@ -163,6 +165,7 @@ impl Site<'_> {
         ports @ (first, last): (u16, u16),
         is_udp: bool,
     ) {
+        let host = if matches!(host, "localhost" | "lo") { "127.0.0.1" } else { host };
         let address = host.parse().ok().filter(|address: &IpAddr| !address.is_unspecified());
         let is_listed = !is_udp && last - first < LISTED_PORTS;
         self.addresses.insert(address);
@@ -181,11 +184,20 @@ impl Site<'_> {
         });
     }
 
+    /// Records that the program listens at a Unix socket.
+    fn add_socket(&mut self, path: &str) {
+        self.writable.insert(super::tree::absolute(path, ".."));
+        self.sockets.insert(path.to_owned());
+    }
+
     /// Records a server to which the program connects.
     fn add_server(&mut self, place: &Place, written: &str) {
         let (host, ports) = host_and_ports(written);
         let host = match host {
+            // HAProxy takes a missing address for the one that the client used.
+            "" | "*" | "0.0.0.0" if ports.is_some() => Host::Address([127, 0, 0, 1].into()),
             _ if host.is_empty() || host.contains('$') => return,
+            _ if self.sockets.iter().any(|own| host.split(':').any(|part| part == own)) => return,
             _ if host.starts_with('/') || host.starts_with("unix:") => Host::UnixSocket,
             _ if let Ok(address) = host.parse() => Host::Address(address),
             "localhost" => Host::Address([127, 0, 0, 1].into()),
@@ -222,7 +234,6 @@ pub(crate) fn read<'a>(
     find: Find<'_>,
 ) -> BTreeSet<String> {
     let mut used = BTreeSet::new();
-    let count = Program::ALL.iter().filter(|program| !files_of(**program).is_empty()).count();
     for program in Program::ALL {
         let files = files_of(program);
         // nginx's site files are only parts of a configuration.
@@ -249,6 +260,7 @@ pub(crate) fn read<'a>(
             packages,
             keep,
             writable,
+            sockets: BTreeSet::new(),
             resolves: None,
             is_incomplete: false,
             logs_requests: false,
@@ -276,7 +288,7 @@ pub(crate) fn read<'a>(
             };
             site.draft.lost(&Place::new(file.0, 1), "this file", &why);
         }
-        service::add(site, program, Place::new(main_path, 1), count == 1);
+        service::add(site, program, Place::new(main_path, 1));
     }
 
     used

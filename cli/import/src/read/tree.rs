@@ -129,7 +129,12 @@ impl<'a> Tree<'a> {
         let ((directory, name), (old_home, home)) = (split(pattern), &self.home);
         let roots = roots(home, old_home).map(|root| ("/", root));
         let beside = (!pattern.contains(['*', '?', '['])).then_some((directory, *home));
-        for (old, here) in roots.chain([(&**old_home, *home)]).chain(self.prefix).chain(beside) {
+        let own = (&**old_home, *home);
+        // The files below a program's own prefix win over those of a package that was also installed.
+        let built = self.prefix.into_iter().flat_map(|prefix| [own, prefix]);
+        let working_directory =
+            (home.matches('/').count() > 1 && !home.starts_with('/')).then_some(("/", ""));
+        for (old, here) in built.chain(roots).chain([own]).chain(working_directory).chain(beside) {
             let Some(rest) = pattern.strip_prefix(old).filter(|rest| !rest.is_empty()) else {
                 continue;
             };

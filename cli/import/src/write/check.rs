@@ -248,13 +248,18 @@ impl Check<'_> {
 
     /// Reports the programs that stood behind one that is not imported.
     fn hidden_programs(&mut self) {
-        let Some(silence) = self.silence() else { return };
+        let silence = self.silence();
+        let is_used = |listener: &Listener| {
+            listener.is_public()
+                || (silence.is_none()
+                    && self.old.servers.iter().any(|server| server.port == Some(listener.ports.0)))
+        };
         for own in self.old.listeners.chunk_by(|one, other| one.recipe == other.recipe) {
-            if let Some(program) = own[0].recipe.filter(|_| !own.iter().any(Listener::is_public)) {
+            if let Some(program) = own[0].recipe.filter(|_| !own.iter().any(is_used)) {
                 let why = format!(
                     "{program} listens only on loopback: make it listen at the VIP, or import the program in front of it"
                 );
-                self.draft.lost(&own[0].place, &silence, &why);
+                self.draft.lost(&own[0].place, silence.as_ref().unwrap_or(&own[0].was), &why);
             }
         }
     }
@@ -270,7 +275,7 @@ impl Check<'_> {
                     "{name} is not imported{effect}: add it as a `[[service]]` with a health check"
                 ),
                 (None, None) => format!(
-                    "this check is lost, and what it watched is not imported{effect}: add that as a `[[service]]` with a health check, or its address to `ping`"
+                    "this check is lost, and names no imported program{effect}: add what it watched as a `[[service]]` with a health check, or its address to `ping`"
                 ),
             };
             self.draft.lost(place, was, &why);

@@ -12,9 +12,12 @@ use crate::model::firewall::packets::Field;
 use crate::model::firewall::{Rule, Verdict};
 use crate::model::network::{Interface, Vip};
 
+/// The name of an uplink that no rule names.
+const UPLINK: &str = "uplink";
+
 pub(super) fn add_vips(draft: &mut Draft, known: &Known) {
     // A VIP without an interface may be on any of them.
-    let is_certain = draft.vips().all(|vip| vip.interface.is_some());
+    let is_certain = draft.forwards.is_some() && draft.vips().all(|vip| vip.interface.is_some());
     let home = draft
         .groups
         .iter()
@@ -22,16 +25,18 @@ pub(super) fn add_vips(draft: &mut Draft, known: &Known) {
     let Some(home) = home.filter(|_| is_certain) else { return };
     let (rules, uplink) =
         (Vec::from_iter(draft.routing_rules().into_iter().cloned()), draft.uplink());
-    let mut added = 0;
-    for (rule, interface) in rules.iter().flat_map(|rule| {
+    let mut sides = Vec::from_iter(rules.iter().flat_map(|rule| {
         rule.named(Field::In).chain(rule.named(Field::Out)).map(move |interface| (rule, interface))
-    }) {
+    }));
+    sides.extend(unnamed_side(draft, &rules, &sides));
+    let mut added = 0;
+    for (rule, interface) in sides {
         let has_vip = draft.vips().flat_map(|vip| &vip.interface).any(|own| own.is(&interface))
             || draft.virtual_macs.iter().any(|(name, _)| *name == interface.name);
         if has_vip || added == kodo_node::limits::PORTS {
             continue;
         }
-        let is_uplink = uplink.as_ref() == Some(&interface);
+        let is_uplink = uplink.as_ref() == Some(&interface) || interface.name == UPLINK;
         let Some(Cidr { address, prefix }) =
             choose(draft, &rules, &interface, is_uplink.then_some(known))
         else {
@@ -55,6 +60,65 @@ pub(super) fn add_vips(draft: &mut Draft, known: &Known) {
         members.insert(first.unwrap_or(members.len()), Member::Vip(vip));
         added += 1;
     }
+    report_unknown_networks(draft, &rules);
+}
+
+fn lans(draft: &Draft) -> Vec<Net> {
+    Vec::from_iter(draft.vips().map(|vip| Net::usual(vip.address, vip.prefix)))
+}
+
+/// The network that a rule hides by source NAT.
+fn hidden(rule: &Rule) -> Option<Net> {
+    let from = rule.network(Field::From).filter(|_| {
+        matches!(rule.verdict, Verdict::Source(_)) && rule.network(Field::To).is_none()
+    })?;
+    Some(Net::usual(from.address, Some(from.prefix)))
+}
+
+/// The second interface of a router that hides a network, if its files name only one.
+fn unnamed_side<'a>(
+    draft: &Draft,
+    rules: &'a [Rule],
+    named: &[(&Rule, Interface)],
+) -> Option<(&'a Rule, Interface)> {
+    let mut all = draft
+        .vips()
+        .flat_map(|vip| &vip.interface)
+        .chain(named.iter().map(|(_, interface)| interface));
+    let only = all.next()?;
+    // A balancer may translate within one LAN.
+    if !draft.balancers.is_empty() || !all.all(|other| other.is(only)) {
+        return None;
+    }
+    let (rule, net) = rules.iter().find_map(|rule| Some((rule, hidden(rule)?)))?;
+    let name = if net.avoids(&lans(draft)) {
+        "inside"
+    } else if rule.interfaces.is_empty() {
+        UPLINK
+    } else {
+        return None;
+    };
+    Some((rule, Interface::parse(name)?))
+}
+
+/// Reports the private networks that rules name, and to which the nodes know no way.
+fn report_unknown_networks(draft: &mut Draft, rules: &[Rule]) {
+    let mut known = lans(draft);
+    known.extend(
+        draft.routes.iter().filter_map(|route| route.to).map(|to| Net::of(to.address, to.prefix)),
+    );
+    for rule in rules {
+        for cidr in [Field::From, Field::To].into_iter().filter_map(|side| rule.network(side)) {
+            let net = Net::usual(cidr.address, Some(cidr.prefix));
+            if matches!(cidr.address, IpAddr::V4(address) if address.is_private())
+                && net.avoids(&known)
+            {
+                let why = "it is on no LAN, so its packets go to the default gateway: if the old machines had an interface there, give each node a `[[node.nic]]` with `forward = true`, and the group a VIP on it";
+                draft.guessed(&rule.place, &format!("the network {cidr}"), why);
+                known.push(net);
+            }
+        }
+    }
 }
 
 /// The best guess of an address on that interface. Only an uplink gets the operator's additions.
@@ -64,15 +128,16 @@ fn choose(
     interface: &Interface,
     uplink: Option<&Known>,
 ) -> Option<Cidr> {
-    let used = Vec::from_iter(draft.vips().map(|vip| Net::usual(vip.address, vip.prefix)));
+    let used = lans(draft);
     let on = |side| rules.iter().filter(move |rule| rule.named(side).any(|own| own.is(interface)));
     let around = |address| Net::around(&[address], &used);
-    let translated = on(Field::Out).filter_map(|rule| {
+    let unnamed = rules.iter().filter(|_| interface.name == UPLINK);
+    let translated = on(Field::Out).chain(unnamed).filter_map(|rule| {
         if let Verdict::Source(address) = rule.verdict { address } else { None }
     });
     let forwarded = on(Field::In)
         .filter(|rule| matches!(rule.verdict, Verdict::Destination(_)))
-        .filter_map(|rule| network(rule, Field::To))
+        .filter_map(|rule| rule.network(Field::To))
         .map(|cidr| cidr.address);
     if let Some(net) = translated.chain(forwarded).find_map(around) {
         return Some(net.of);
@@ -94,8 +159,8 @@ fn choose(
         }
         None => {
             let named = on(Field::In)
-                .filter_map(|rule| network(rule, Field::From))
-                .chain(on(Field::Out).filter_map(|rule| network(rule, Field::To)));
+                .filter_map(|rule| rule.network(Field::From))
+                .chain(on(Field::Out).filter_map(|rule| rule.network(Field::To)));
             let targets = rules.iter().filter_map(|rule| {
                 if let Verdict::Destination(to) = &rule.verdict {
                     around(Endpoint::read(to)?.address)
@@ -103,7 +168,11 @@ fn choose(
                     None
                 }
             });
-            named.map(|cidr| Net::usual(cidr.address, Some(cidr.prefix))).chain(targets).collect()
+            named
+                .map(|cidr| Net::usual(cidr.address, Some(cidr.prefix)))
+                .chain(targets)
+                .chain(rules.iter().filter_map(hidden))
+                .collect()
         }
     };
     let net =
@@ -112,12 +181,4 @@ fn choose(
     // The first address is usually the router's, which on an uplink is the provider.
     let address = net.free(&taken).nth(usize::from(uplink.is_some()))?;
     Some(Cidr { address, ..net.of })
-}
-
-/// The one IPv4 network or address that a rule names as source or destination.
-fn network(rule: &Rule, side: Field) -> Option<Cidr> {
-    let [only] = &rule.packets[side].networks(true)[..] else { return None };
-    let (address, prefix) =
-        crate::model::network::address(only).filter(|(address, _)| !address.is_unspecified())?;
-    Some(Cidr { address, prefix: prefix.unwrap_or(32) })
 }

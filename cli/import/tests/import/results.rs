@@ -192,3 +192,60 @@ fn folders_import_one_way() {
         }
     }
 }
+
+#[test]
+fn inside_hosts_get_out_however_little_the_rules_name() {
+    let (inside, outside) = (instance("ens4", "10.5.0.1", ""), instance("ens3", "10.4.0.9", ""));
+    let synced = format!(
+        "vrrp_sync_group both {{\n group {{\n on_ens4\n on_ens3\n }}\n}}\n{inside}{outside}"
+    );
+    for (keepalived, rule, source) in [
+        (
+            &synced,
+            "-d 10.5.0.8 -o ens4 -j MASQUERADE\n-A POSTROUTING -o ens3 -j MASQUERADE",
+            "source 10.4.0.9",
+        ),
+        (&inside, "-s 10.5.0.0/24 -j SNAT --to-source 10.4.0.9", "source 10.4.0.9"),
+        (&inside, "-s 10.5.0.0/24 -j MASQUERADE", "source 192.0.2.2"),
+        (&outside, "-s 10.5.0.0/24 -o ens3 -j MASQUERADE", "source 10.4.0.9"),
+    ] {
+        let rules = format!("*nat\n:POSTROUTING ACCEPT [0:0]\n-A POSTROUTING {rule}\nCOMMIT\n");
+        let files = [("keepalived.conf", &**keepalived), ("rules.v4", &rules)];
+        has(&fate(&files, "10.5.0.70:4000", "203.0.113.5:993"), &["forwarded", source]);
+    }
+}
+
+#[test]
+fn dmz_is_found_by_a_prohibition_or_by_its_network() {
+    let keepalived = instance("ens4", "10.5.0.1", "");
+    for (rule, found) in [
+        ("-i ens5 -o ens4 -j DROP", "the interface ens5"),
+        ("-d 10.6.0.0/24 -j ACCEPT", "the network 10.6.0.0/24"),
+    ] {
+        let rules = RULES.replace("DROP", "ACCEPT").replacen(
+            "COMMIT",
+            &format!("-A FORWARD {rule}\nCOMMIT"),
+            1,
+        );
+        has(&text_of(&[("keepalived.conf", &keepalived), ("rules.v4", &rules)]), &[found]);
+    }
+}
+
+#[test]
+fn implicit_addresses_are_understood() {
+    let vip = instance("ens3", "10.4.0.9", "");
+    let of = |name: &str, text: &str| losses(&[("keepalived.conf", &vip), (name, text)]);
+    let nginx = |more: &str| {
+        of(
+            "nginx.conf",
+            &format!("events {{}}\nhttp {{\n server {{ listen localhost:81; }}\n{more}}}\n"),
+        )
+    };
+    has(&nginx(""), &["only on loopback"]);
+    assert_eq!(nginx(" server { return 204; }\n"), "");
+    has(&of("haproxy.cfg", &haproxy(" server same :5673\n")), &["the old machine itself"]);
+    assert_eq!(
+        of("haproxy.cfg", &haproxy(" server own /run/a/s\nlisten second\n bind /run/a/s\n")),
+        ""
+    );
+}

@@ -204,7 +204,7 @@ fn without_family(address: &str) -> &str {
 /// Records a listener at the address `at`. For a Unix socket, makes its directory writable instead.
 fn add_bind(site: &mut Site<'_>, place: &Place, at: &str, is_udp: bool) {
     if is_unix_socket(at) {
-        site.writable.insert(absolute(without_family(at), ".."));
+        site.add_socket(without_family(at));
     } else if let (host, Some(ports)) = host_and_ports(without_family(at)) {
         let is_udp = is_udp || at.starts_with("quic") || at.starts_with("udp");
         site.add_listener(place, host, ports, is_udp);

@@ -154,6 +154,9 @@ struct Seen {
     /// The open blocks.
     blocks: Vec<String>,
     has_http: bool,
+    /// The latest `server` block has a `listen`.
+    has_listen: bool,
+    has_root: bool,
     has_access_log: bool,
     has_stream: bool,
     takes_large_bodies: bool,
@@ -176,8 +179,12 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
     let mut seen = Seen::default();
     site.tree.set_prefix(PREFIX);
     adapt_file(site, &mut seen, path, 0);
-    // A `server` without `listen` has port 80.
-    if site.addresses.is_empty() && seen.has_http {
+    if !seen.has_root {
+        // The default, which a proxy does not need.
+        _ = site.tree.add(&absolute(PREFIX, "html"));
+    }
+    // Its servers are in files that were not found.
+    if site.addresses.is_empty() && site.sockets.is_empty() && seen.has_http {
         site.add_listener(&site.tree.read(path).0, "", (80, 80), false);
     }
     // The name of an `upstream` block is not a host.
@@ -297,6 +304,7 @@ fn adapt_file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
         match (end, &words[..]) {
             ('{', [name, rest @ ..]) => {
                 seen.has_stream |= *name == "stream";
+                seen.has_listen &= *name != "server";
                 if rest.iter().any(|word| word.contains("acme-challenge")) {
                     seen.challenge.get_or_insert_with(|| place.clone());
                 }
@@ -306,6 +314,9 @@ fn adapt_file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
                 seen.blocks.push((*name).to_owned());
             }
             ('}', _) => {
+                if seen.blocks == ["http", "server"] && !seen.has_listen {
+                    site.add_listener(&place, "", (80, 80), false);
+                }
                 if seen.blocks.pop().as_deref() == Some("http") {
                     seen.has_http = true;
                     new.insert_str(0, &end_of_http(site, seen));
@@ -426,6 +437,8 @@ fn adapt_directive(
     let [name, value, rest @ ..] = words else { return None };
     let is_remote = value.starts_with("syslog:")
         && !["=unix:", "=127.", "=localhost"].iter().any(|local| value.contains(local));
+    seen.has_listen |= *name == "listen";
+    seen.has_root |= *name == "root";
     seen.has_access_log |= *name == "access_log" && *value != "off" && seen.blocks == ["http"];
     match *name {
         "user" | "daemon" | "pid" | "working_directory" | "worker_priority" => {
@@ -453,9 +466,7 @@ fn adapt_directive(
             seen.has_other_module |= !value.ends_with("ngx_stream_module.so");
             return Some((add_module(site, value), "Debian's path"));
         }
-        "listen" if let Some(path) = value.strip_prefix("unix:") => {
-            _ = site.writable.insert(absolute(path, ".."));
-        }
+        "listen" if let Some(path) = value.strip_prefix("unix:") => site.add_socket(path),
         "listen" => {
             let (host, ports) = host_and_ports(value);
             site.add_listener(

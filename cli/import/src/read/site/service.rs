@@ -8,11 +8,11 @@ use crate::model::draft::{Draft, Group, Member, Place, Service, Table, Words, li
 use crate::model::network::Vip;
 
 /// Adds the service that runs the site's files to the draft, or completes the one that Heartbeat or
-/// Pacemaker named. `is_alone` means that no other program is imported.
-pub(super) fn add(site: Site<'_>, program: Program, place: Place, is_alone: bool) {
+/// Pacemaker named.
+pub(super) fn add(site: Site<'_>, program: Program, place: Place) {
     let Site { draft, tree, port, addresses, ports, .. } = site;
     let recipe = program.name();
-    let probe = take_watches(draft, recipe, is_alone);
+    let probe = take_watches(draft, recipe, &ports);
     let directory = format!("{recipe}-files");
     draft.files.extend(tree.into_files_below(&directory));
     let remark = if site.is_incomplete {
@@ -126,16 +126,22 @@ fn add_on_all_nodes(draft: &mut Draft, mut service: Service, homes: &[usize]) {
     });
 }
 
-/// Takes keepalived's checks of a program, and returns the keys of its health check. If it `is_alone`, the
-/// only script is taken for its check even if that does not name it.
-fn take_watches(draft: &mut Draft, recipe: &str, is_alone: bool) -> Words {
+/// Takes keepalived's checks of a program's process, or else those that name it or one of its ports.
+/// Returns the keys of its health check.
+fn take_watches(draft: &mut Draft, recipe: &str, ports: &BTreeSet<u16>) -> Words {
     let all = &mut draft.behaviour.watches;
-    // Each node's file has a copy.
-    let is_only = is_alone
-        && all.iter().all(|watch| {
-            watch.text == all[0].text && watch.process.is_none() && watch.program.is_none()
-        });
-    let own = Vec::from_iter(all.extract_if(.., |watch| is_only || watch.text.contains(recipe)));
+    let names_it = |watch: &Watch| {
+        let mut numbers =
+            watch.text.split([' ', ':', '/', '"', '\'']).filter_map(|word| word.parse().ok());
+        watch.text.contains(recipe)
+            || (watch.process.is_none()
+                && watch.program.is_none()
+                && numbers.any(|number| ports.contains(&number)))
+    };
+    let has_process = all.iter().any(|watch| names_it(watch) && watch.process.is_some());
+    let own = Vec::from_iter(
+        all.extract_if(.., |watch| names_it(watch) && watch.process.is_some() == has_process),
+    );
     for Watch { place, was, process, probe, .. } in &own {
         let times = if *probe == own[0].probe {
             "its times".to_owned()

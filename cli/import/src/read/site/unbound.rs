@@ -27,7 +27,7 @@ pub(super) fn adapt(site: &mut Site<'_>, main: &str) {
                 "port" if let Ok(port @ 1..) = value.parse() => site.port = port,
                 "interface" | "ip-address" => interfaces.push((place.clone(), value.to_owned())),
                 "interface-automatic" if value == "yes" => {
-                    interfaces.push((place.clone(), "0.0.0.0".to_owned()))
+                    interfaces.push((place.clone(), "0.0.0.0".to_owned()));
                 }
                 "forward-addr" | "stub-addr" => {
                     let host = value.split('#').next().unwrap_or(value);

@@ -9,6 +9,7 @@ use crate::model::behaviour::Flow;
 use crate::model::firewall::flatten::Decision;
 use crate::model::firewall::packets::{Field, Packets, TCP, TooComplex, UDP, overlap};
 use crate::model::firewall::ranges::Ranges;
+use crate::model::firewall::rule::Rule;
 use crate::model::firewall::{Hook, Verdict};
 use crate::write::CLIENT_PORT;
 use crate::write::network::is_unicast;
@@ -49,7 +50,7 @@ impl Writer<'_> {
                     place: rule.place.clone(),
                     was: rule.text.clone(),
                     packet,
-                    translation: translation.map(|rule| rule.identity()),
+                    translation: translation.map(Rule::identity),
                 })
             };
         self.draft.behaviour.flows = accepted
