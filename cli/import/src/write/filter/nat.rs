@@ -22,7 +22,9 @@ struct SourceNat {
 
 /// The keys that name the VIP in a `[[nat]]` table.
 fn vip_keys(vip: &Vip) -> Words {
-    vec![("vip", quoted(&vip.name)), ("address", quoted(vip.address))]
+    // A placeholder stands only in its `[[vip]]`, so that the operator replaces it once.
+    let address = vip.doubt.is_none().then(|| ("address", quoted(vip.address)));
+    [("vip", quoted(&vip.name))].into_iter().chain(address).collect()
 }
 
 fn lan_of(vip: &Vip) -> u128 {
