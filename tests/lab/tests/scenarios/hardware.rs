@@ -93,12 +93,9 @@ fn server_with_many_devices_and_quirks() {
             "[[node.nic]]\nrole = \"management\"\nmac = \"52:54:00:00:01:02\"\naddress = [\"10.0.2.15/24\"]\nfec = \"rs\"\n\n[[vip]]",
         ),
     ];
-    // The BIOS does not try to boot from disks with these blocks. QEMU's pvscsi cannot work behind an IOMMU.
-    const DEVICES: &str = "-smp 16 -m 768 -device intel-iommu -device sdhci-pci -device sd-card,drive=medium \
--device megasas,id=raid -blockdev null-co,node-name=one,read-zeroes=on -device scsi-hd,bus=raid.0,drive=one \
--device pxb-pcie,id=direct,bus_nr=16,bypass_iommu=true -device pcie-root-port,id=bridge,bus=direct \
--device pvscsi,id=paravirtual,bus=bridge -blockdev null-co,node-name=two,read-zeroes=on -device scsi-hd,bus=paravirtual.0,drive=two \
--global scsi-hd.logical_block_size=4096 -global scsi-hd.physical_block_size=4096";
+    // The BIOS does not try to boot from disks with these blocks.
+    const DISKS: &str = "-m 768 -device sdhci-pci -device sd-card,drive=medium -blockdev null-co,node-name=empty,read-zeroes=on \
+-device scsi-hd,bus=scsi.0,drive=empty,logical_block_size=4096,physical_block_size=4096";
     let cluster = alone().with(QUIRKS).changed();
     // The kernel refuses to load the driver with this value.
     let bad = disk(cluster.with(&[("Rate=3000", "Rate=fast")]), "bad-quirk");
@@ -110,15 +107,20 @@ fn server_with_many_devices_and_quirks() {
         .open(place.file("medium"))
         .and_then(|card| card.set_len(256 << 20))
         .expect("a card");
-    let machine = place.answers(Machine::start(&mut place.machine(Firmware::Bios, DEVICES)));
+    let boot = |devices: &str| {
+        place.answers(Machine::start(
+            &mut place.machine(Firmware::Bios, &format!("{devices} {DISKS}")),
+        ))
+    };
+    let machine = boot("-smp 16 -device intel-iommu -device megasas,id=scsi");
     let shows = |command: &str, texts: &[&str]| {
         for text in texts {
             until(text, || place.kodo(&Vec::from_iter(command.split(' '))).0.contains(text));
         }
     };
     shows("log", &["it is mmcblk0p6", "its driver refuses `fec`"]);
-    shows("hw", &["e1000e", "vmxnet3", "sdhci-pci", "megaraid_sas", "vmw_pvscsi"]);
-    shows("log --kernel", &["16 CPUs", "Adding to iommu group", "[sdb] Attached", "set to 3000"]);
+    shows("hw", &["e1000e", "vmxnet3", "sdhci-pci", "megaraid_sas"]);
+    shows("log --kernel", &["16 CPUs", "Adding to iommu group", "[sda] Attached", "set to 3000"]);
     let net: Value = serde_json::from_str(&place.kodo(&["net", "--json"]).0).expect("JSON");
     let lan = net["links"].as_array().expect("links").iter().find(|link| link["port"] == "lan");
     let settings = &lan.expect("the LAN")["settings"];
@@ -129,6 +131,11 @@ fn server_with_many_devices_and_quirks() {
     assert!(!place.says("refuses `speed`"));
     println!("{}", place.kodo(&["net"]).0);
 
+    // QEMU's pvscsi does not work in a machine with an IOMMU.
+    drop(machine);
+    let machine = boot("-device pvscsi,id=scsi");
+    shows("hw", &["vmw_pvscsi"]);
+    shows("log --kernel", &["[sda] Attached"]);
     let (output, is_done) = place.update(&bad);
     assert!(!is_done && output.contains("rolled back to its old image"), "{output}");
     place.answers(machine);
