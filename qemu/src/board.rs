@@ -18,9 +18,9 @@ use crate::error::thread;
 use crate::host::census::FEW;
 use crate::lab::Lab;
 use crate::machine::Power;
+use crate::network::fabric::{CableState, FlowState, Part};
+use crate::network::record::Ownership;
 use crate::time::{LabTime, seconds};
-use crate::wire::fabric::{CableState, FlowState, Part};
-use crate::wire::record::Ownership;
 
 /// Interval between two status requests to a node.
 const EVERY: Duration = Duration::from_millis(500);

@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use serde::Deserialize;
 
 use crate::error::{Error, Result};
-use crate::wire::mac::Mac;
+use crate::network::mac::Mac;
 
 /// An address with its prefix length, `192.168.0.18/24`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Deserialize)]

@@ -7,10 +7,10 @@ use std::sync::Arc;
 
 use crate::journal::{Event, Journal};
 use crate::machine::{Machine, Message};
+use crate::network::fabric::{Fabric, Plug};
 use crate::options::Options;
 use crate::pump::Pump;
 use crate::time::Clock;
-use crate::wire::fabric::{Fabric, Plug};
 
 pub(crate) struct Core {
     pub(crate) clock: Clock,

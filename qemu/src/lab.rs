@@ -23,19 +23,19 @@ use parking_lot::Mutex;
 
 use crate::admin::Admin;
 use crate::boot::Boot;
+use crate::cabling::{Installer, LoopbackPorts, NodePorts};
 use crate::client::Client;
 use crate::core::Core;
 use crate::error::{Context, Error, Result, thread};
 use crate::journal::{Event, Journal};
 use crate::machine::{Machine, Message, accel, disk, serve, thermometer};
+use crate::network::fabric::{Fabric, SwitchId};
+use crate::network_access::Wire;
 use crate::options::Options;
 use crate::place::Place;
 use crate::pump::{Pump, World};
 use crate::time::{Clock, LabTime};
 use crate::timeline::Timeline;
-use crate::wire::fabric::{Fabric, SwitchId};
-use crate::wires::Wire;
-use crate::wiring::{Installer, LoopbackPorts, NodePorts};
 
 /// A running lab. Dropping it ends all of its machines. If the thread panics, as in a failed test,
 /// the timeline is printed first and the lab's directory is kept.

@@ -4,8 +4,8 @@ use std::collections::HashSet;
 use std::net::{IpAddr, Ipv4Addr};
 
 use crate::boot::{Boot, BootNode, Cidr, NicRole};
+use crate::network::mac::Mac;
 use crate::topology::{Segment, Spot};
-use crate::wire::mac::Mac;
 
 /// Host numbers to try first for each host.
 const GATEWAY: [u16; 3] = [1, 254, 253];

@@ -275,7 +275,9 @@ impl Search {
                 (self.added, self.awaited) = (Selection::NONE, false);
                 self.finish(now);
             }
-            State::Asking { sent, ends, slow } => self.round(now, (sent, ends, slow), jitter),
+            State::Asking { sent, ends, slow } => {
+                self.queue_probes(now, (sent, ends, slow), jitter);
+            }
             _ if self.standing || !self.taken.is_empty() => self.ask_all(now, jitter),
             _ => (self.state, self.due) = (State::Unknown, None),
         }
@@ -343,11 +345,11 @@ impl Search {
         let slow = !self.silent.is_empty();
         let time = if slow { limits::GONE_TIME } else { limits::PROBE_TIME };
         self.questions = Selection::NONE;
-        self.round(now, (0, now.saturating_add(time), slow), jitter);
+        self.queue_probes(now, (0, now.saturating_add(time), slow), jitter);
     }
 
     /// Queues the next round of questions of a search.
-    fn round(&mut self, now: Now, (sent, ends, slow): (u8, Now, bool), jitter: &mut Jitter) {
+    fn queue_probes(&mut self, now: Now, (sent, ends, slow): (u8, Now, bool), jitter: &mut Jitter) {
         self.ask(now);
         let sent = sent + 1;
         self.state = State::Asking { sent, ends, slow };

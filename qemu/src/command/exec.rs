@@ -17,9 +17,9 @@ use crate::boot::Cidr;
 use crate::error::{Error, Result};
 use crate::host::census::FEW;
 use crate::lab::{ASK_AGAIN, Lab, Mark};
+use crate::network::fabric::{CableState, Part};
+use crate::network::flow::Faults;
 use crate::time::seconds;
-use crate::wire::fabric::{CableState, Part};
-use crate::wire::flow::Faults;
 
 /// The result of a command.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -95,7 +95,7 @@ impl Expr {
 
     /// Whether the expression holds now, and if not, the reason.
     pub(crate) fn holds(&self, lab: &Lab, since: Mark) -> Result<Result<(), String>> {
-        let mut asked = Asked { lab, answers: Vec::new() };
+        let mut asked = StatusCache { lab, answers: Vec::new() };
         for term in &self.terms {
             if let Err(why) = term.holds(&mut asked, since)? {
                 return Ok(Err(why));
@@ -154,7 +154,7 @@ fn term(words: &[String]) -> Result<Term> {
 }
 
 impl Term {
-    fn holds(&self, asked: &mut Asked<'_>, since: Mark) -> Result<Result<(), String>> {
+    fn holds(&self, asked: &mut StatusCache<'_>, since: Mark) -> Result<Result<(), String>> {
         match self {
             Self::Log { node, text, present } => {
                 let lab = asked.lab;
@@ -212,12 +212,12 @@ fn compare(is: &Value, how: How, with: &Value) -> Result<bool> {
 }
 
 /// A lab and the status of its nodes. Each node is asked only once.
-struct Asked<'a> {
+struct StatusCache<'a> {
     lab: &'a Lab,
     answers: Vec<(String, Option<Json>)>,
 }
 
-impl Asked<'_> {
+impl StatusCache<'_> {
     fn look_up(&mut self, subject: &[String], since: Mark) -> Result<Value> {
         let lab = self.lab;
         let names: Vec<&str> = subject.iter().map(String::as_str).collect();

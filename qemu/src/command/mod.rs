@@ -18,8 +18,8 @@ pub(crate) use exec::{Outcome, Session};
 
 use crate::error::{Error, Result};
 use crate::lab::{FtpMode, Parting};
-use crate::wire::fabric::Direction;
-use crate::wire::mac::EtherType;
+use crate::network::fabric::Direction;
+use crate::network::mac::EtherType;
 use expr::Expr;
 
 /// Default timeout of `wait`.

@@ -11,9 +11,9 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use super::Host;
+use crate::network::mac::Mac;
+use crate::network::sighting::{Kind, speaks_for};
 use crate::time::LabTime;
-use crate::wire::mac::Mac;
-use crate::wire::sighting::{Kind, speaks_for};
 
 /// Number of addresses that the lab follows closely, and reports one by one.
 pub(crate) const FEW: usize = 8;

@@ -7,8 +7,8 @@ use smoltcp::wire::{
 };
 
 use crate::boot::Cidr;
-use crate::wire::frames;
-use crate::wire::mac::{EtherType, Mac};
+use crate::network::frames;
+use crate::network::mac::{EtherType, Mac};
 
 /// Duration of a lease in seconds. It is short, so that nodes renew their leases in every lab.
 const LEASE: u32 = 60;

@@ -25,11 +25,11 @@ use smoltcp::time::Instant;
 use smoltcp::wire::{EthernetAddress, IpCidr, IpListenEndpoint};
 
 use crate::boot::Cidr;
+use crate::network::fabric::Plug;
+use crate::network::frames;
+use crate::network::mac::{EtherType, Mac};
+use crate::network::sighting::{Kind, probes_for, speaks_for};
 use crate::time::LabTime;
-use crate::wire::fabric::Plug;
-use crate::wire::frames;
-use crate::wire::mac::{EtherType, Mac};
-use crate::wire::sighting::{Kind, probes_for, speaks_for};
 use device::Queues;
 
 /// Interval between two requests for an unknown neighbour.

@@ -14,8 +14,8 @@ use smoltcp::socket::tcp::State;
 
 use super::Host;
 use crate::journal::Event;
+use crate::network::mac::Mac;
 use crate::time::LabTime;
-use crate::wire::mac::Mac;
 
 /// The response header with the node's name.
 const NODE_HEADER: &str = "x-kodo-node";

@@ -103,8 +103,8 @@ mod tests {
 
     use super::*;
     use crate::boot::Cidr;
-    use crate::wire::fabric::Plug;
-    use crate::wire::mac::Mac;
+    use crate::network::fabric::Plug;
+    use crate::network::mac::Mac;
 
     fn host(last: u8) -> Host {
         let at = Cidr { addr: [192, 168, 0, last].into(), prefix: 24 };

@@ -10,8 +10,8 @@ use smoltcp::wire::{EthernetFrame, Ipv4Packet, Ipv6Packet};
 
 use super::{Host, dhcp};
 use crate::boot::Cidr;
+use crate::network::mac::{self, EtherType, Mac};
 use crate::time::LabTime;
-use crate::wire::mac::{self, EtherType, Mac};
 
 /// Hosts are given by their indices.
 #[derive(Debug, Default)]

@@ -16,8 +16,8 @@ use smoltcp::wire::{
 };
 
 use super::Host;
-use crate::wire::frames;
-use crate::wire::mac::{self, EtherType};
+use crate::network::frames;
+use crate::network::mac::{self, EtherType};
 
 /// Connections that may begin at one port between two steps.
 const BACKLOG: usize = 8;
@@ -200,9 +200,9 @@ mod tests {
 
     use super::*;
     use crate::boot::Cidr;
+    use crate::network::fabric::Plug;
+    use crate::network::mac::Mac;
     use crate::time::LabTime;
-    use crate::wire::fabric::Plug;
-    use crate::wire::mac::Mac;
 
     #[test]
     fn hidden_vip_answers_through_a_tunnel_but_not_to_arp() {

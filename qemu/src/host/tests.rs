@@ -6,8 +6,8 @@ use super::census::Census;
 use super::probe::{Outcome, ProbeOptions, Prober};
 use super::*;
 use crate::journal::Event;
-use crate::wire::fabric::{self, Fabric};
-use crate::wire::flow::Medium;
+use crate::network::fabric::{self, Fabric};
+use crate::network::flow::Medium;
 
 const VIP: IpAddr = IpAddr::V4(Ipv4Addr::new(192, 168, 0, 33));
 const VIP6: IpAddr = IpAddr::V6(Ipv6Addr::new(0xfd00, 0, 0, 0, 0, 0, 0, 0x33));

@@ -8,9 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::Host;
+use crate::network::frames;
+use crate::network::mac::{self, EtherType, Mac};
 use crate::time::LabTime;
-use crate::wire::frames;
-use crate::wire::mac::{self, EtherType, Mac};
 
 /// Interval between two datagrams.
 const EVERY: Duration = Duration::from_millis(100);

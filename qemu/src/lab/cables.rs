@@ -6,12 +6,12 @@ use std::time::Duration;
 
 use super::Lab;
 use crate::boot::Cidr;
+use crate::cabling::Installer;
 use crate::error::{Context, Error, Result};
 use crate::lan;
-use crate::wire::fabric::{Direction, Fabric, FlowState};
-use crate::wire::flow::Faults;
-use crate::wire::mac::Mac;
-use crate::wiring::Installer;
+use crate::network::fabric::{Direction, Fabric, FlowState};
+use crate::network::flow::Faults;
+use crate::network::mac::Mac;
 
 /// The number for the first relay's MAC address; the lab's own hosts have the lower ones.
 const RELAY: u8 = 4;

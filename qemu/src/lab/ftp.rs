@@ -10,7 +10,7 @@ use smoltcp::socket::tcp::State;
 use super::Lab;
 use crate::error::{Error, Result};
 use crate::host::Host;
-use crate::wire::ftp::{host_port, parse_host_port};
+use crate::network::ftp::{host_port, parse_host_port};
 
 /// Timeout of each step.
 const TIMEOUT: Duration = Duration::from_secs(5);

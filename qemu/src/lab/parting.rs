@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use super::Lab;
 use crate::error::{Error, Result};
-use crate::wire::fabric::{Fabric, Part};
+use crate::network::fabric::{Fabric, Part};
 
 /// Two stations that are kept apart. A station is a machine or a host, such as `gateway` and
 /// `client`.

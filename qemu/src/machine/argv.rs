@@ -6,8 +6,8 @@
 use std::path::Path;
 
 use super::accel::Accel;
+use crate::cabling::MachineEnds;
 use crate::options::Options;
-use crate::wiring::MachineEnds;
 
 /// The model of the network cards.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -188,8 +188,8 @@ pub(crate) fn escape(path: &Path) -> String {
 mod tests {
     use super::*;
     use crate::boot::BootNode;
-    use crate::wire::mac::Mac;
-    use crate::wiring::NicEnd;
+    use crate::cabling::NicEnd;
+    use crate::network::mac::Mac;
 
     #[test]
     fn the_contract_becomes_arguments() {

@@ -26,8 +26,8 @@ use serde_json::Value;
 pub(crate) use actor::serve;
 pub use argv::{NicModel, Watchdog};
 
+use crate::cabling::MachineEnds;
 use crate::error::{Context, Error, Result};
-use crate::wiring::MachineEnds;
 
 /// Timeout for switching a machine on, on a busy host.
 const ON_WITHIN: Duration = Duration::from_secs(30);

@@ -11,16 +11,16 @@ use smoltcp::socket::tcp;
 
 use super::*;
 use crate::boot::{Boot, Cidr};
+use crate::cabling::{Installer, LoopbackPorts, MachineEnds};
 use crate::host::Host;
 use crate::journal::Journal;
+use crate::network::fabric::{Fabric, Plug};
+use crate::network::judge::overlaps;
+use crate::network::mac::Mac;
+use crate::network::vlan;
 use crate::options::Options;
 use crate::place::Place;
 use crate::time::Clock;
-use crate::wire::fabric::{Fabric, Plug};
-use crate::wire::judge::overlaps;
-use crate::wire::mac::Mac;
-use crate::wire::vlan;
-use crate::wiring::{Installer, LoopbackPorts, MachineEnds};
 
 const VIP: [u8; 4] = [192, 168, 0, 33];
 const SOON: Duration = Duration::from_secs(20);

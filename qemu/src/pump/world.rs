@@ -23,8 +23,8 @@ use crate::host::router::Router;
 use crate::host::server::Server;
 use crate::host::transit::Transit;
 use crate::journal::{Event, Journal};
+use crate::network::fabric::{Fabric, Plug};
 use crate::time::{Clock, LabTime};
-use crate::wire::fabric::{Fabric, Plug};
 
 /// A port of a machine, as an index.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]

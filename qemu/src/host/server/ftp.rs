@@ -9,7 +9,7 @@ use smoltcp::iface::SocketHandle;
 use smoltcp::socket::tcp::State;
 
 use crate::host::Host;
-use crate::wire::ftp::{host_port, parse_extended, parse_host_port};
+use crate::network::ftp::{host_port, parse_extended, parse_host_port};
 
 /// A data connection fails if its peer is silent for this long.
 const TIMEOUT: Duration = Duration::from_secs(10);

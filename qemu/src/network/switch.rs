@@ -90,7 +90,7 @@ mod tests {
     fn lacp_never_passes_and_heartbeats_not_where_only_ip_does() {
         let mut switch = Switch::default();
         let passes = |switch: &mut Switch, to, kind| {
-            let frame = crate::wire::frames::ethernet(Mac([2; 6]), to, kind, &[0; 46]);
+            let frame = crate::network::frames::ethernet(Mac([2; 6]), to, kind, &[0; 46]);
             switch.forward(LabTime::ZERO, 0, &frame) == Forward::Flood
         };
         assert!(!passes(&mut switch, Mac([0x01, 0x80, 0xc2, 0, 0, 2]), EtherType(0x8809)));

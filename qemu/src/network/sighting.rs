@@ -176,7 +176,7 @@ mod tests {
     use std::net::Ipv6Addr;
 
     use super::*;
-    use crate::wire::frames;
+    use crate::network::frames;
 
     const NODE: Mac = Mac([0x52, 0x54, 0, 0, 1, 1]);
     const ASKER: Mac = Mac([2, 0, 0, 0, 0, 9]);

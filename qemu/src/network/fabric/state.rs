@@ -6,7 +6,7 @@ use std::sync::Arc;
 use serde::Serialize;
 
 use super::Plug;
-use crate::wire::flow::Counters;
+use crate::network::flow::Counters;
 
 /// The carrier at one end of a cable changed.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -13,13 +13,13 @@ pub(crate) use hosts::{LoopbackPorts, NodePorts};
 
 use crate::boot::{Boot, BootNode, NicRole, Serial, SerialRole};
 use crate::error::{Context, Result};
+use crate::network::fabric::{Plug, Socket, SwitchId};
+use crate::network::flow::Medium;
+use crate::network::mac::Mac;
 use crate::options::Options;
 use crate::place::Place;
 use crate::pump::{Port, PortId, PortKind, World};
 use crate::topology::{self, Peer, Segment, Spot, numbered};
-use crate::wire::fabric::{Plug, Socket, SwitchId};
-use crate::wire::flow::Medium;
-use crate::wire::mac::Mac;
 
 /// The cable ends of one machine. QEMU connects to the sockets at these paths.
 pub(crate) struct MachineEnds {

@@ -6,10 +6,10 @@
 use std::sync::Arc;
 
 use super::{Fabric, Far};
+use crate::network::mac;
+use crate::network::switch::{Forward, Switch};
+use crate::network::vlan;
 use crate::time::LabTime;
-use crate::wire::mac;
-use crate::wire::switch::{Forward, Switch};
-use crate::wire::vlan;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct SwitchId(usize);

@@ -1,7 +1,7 @@
 //! The judge with invented sightings: tenures, handovers and overlaps.
 
 use super::*;
-use crate::wire::mac::Mac;
+use crate::network::mac::Mac;
 
 /// One node's frames at the interval of the census, as lines of milliseconds, node and kind.
 fn run(node: &str, first: &str, from: u64, until: u64) -> String {

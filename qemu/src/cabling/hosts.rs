@@ -18,11 +18,11 @@ use crate::host::probe::Prober;
 use crate::host::server::{RealServer, Server};
 use crate::host::transit::Transit;
 use crate::lan::{self, Plan};
+use crate::network::fabric::{Plug, Socket, SwitchId};
+use crate::network::flow::Medium;
+use crate::network::mac::Mac;
 use crate::pump::{Port, PortKind};
 use crate::topology::Segment;
-use crate::wire::fabric::{Plug, Socket, SwitchId};
-use crate::wire::flow::Medium;
-use crate::wire::mac::Mac;
 
 /// Loopback ports that lead to addresses on the lab's networks.
 #[derive(Clone, Debug, Default)]

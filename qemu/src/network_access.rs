@@ -3,11 +3,11 @@
 use std::net::IpAddr;
 
 use crate::core::Core;
+use crate::network::fabric::{CableState, Part};
+use crate::network::judge::{Overlap, Tenure, overlaps, tenures};
+use crate::network::record::{Ownership, Recorded};
+use crate::network::sighting::Sighting;
 use crate::time::LabTime;
-use crate::wire::fabric::{CableState, Part};
-use crate::wire::judge::{Overlap, Tenure, overlaps, tenures};
-use crate::wire::record::{Ownership, Recorded};
-use crate::wire::sighting::Sighting;
 
 pub struct Wire<'a> {
     core: &'a Core,

@@ -205,8 +205,8 @@ impl VipRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::wire::frames;
-    use crate::wire::mac::Mac;
+    use crate::network::frames;
+    use crate::network::mac::Mac;
 
     fn seen(at: u64, node: &str) -> Sighting {
         let at = Duration::from_millis(at);

@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use super::*;
-use crate::wire::frames;
-use crate::wire::mac::{EtherType, Mac};
+use crate::network::frames;
+use crate::network::mac::{EtherType, Mac};
 
 const NODE1: Mac = Mac([2, 0, 0, 0, 0, 1]);
 const NODE2: Mac = Mac([2, 0, 0, 0, 0, 2]);
