@@ -227,11 +227,18 @@ fn drain_waits_until_the_node_is_empty() {
     let output = kodo(&node.address, &["drain", "node1"]);
     assert_eq!(code(&output), 0, "{}", err(&output));
     assert_eq!(err(&output), "node1 still holds www\nno node answers\n");
-    assert_eq!(
-        out(&output),
-        "node1 is on standby (2 of 2 nodes know)\n\
-         node1 holds nothing any more, after 1 s: www on node2\n\
-         it can be powered off; `kodo online node1` when it is back\n"
+    let shown = out(&output);
+    assert!(
+        shown.starts_with(
+            "node1 is on standby (2 of 2 nodes know)\nnode1 holds nothing any more, after "
+        ),
+        "{shown}"
+    );
+    assert!(
+        shown.ends_with(
+            " s: www on node2\nit can be powered off; `kodo online node1` when it is back\n"
+        ),
+        "{shown}"
     );
     let asked = node.was_asked();
     assert_eq!(

@@ -61,7 +61,10 @@ fn an_operator_switches_a_machine_off_and_on() {
     let (code, why) = said(&fence(directory, "node1 off"));
     assert!(code == 64 && why.contains("--yes"), "nobody was asked: {why}");
     let shown = said(&fence(directory, "node1 reboot --yes"));
-    assert_eq!(shown, (0, line("off") + &line("on") + "node1 is on\n"));
+    assert_eq!(
+        shown,
+        (0, line("off") + &line("on") + "node1 is on\ncluster web, from cluster.toml\n")
+    );
 
     for _ in 0..2 {
         let output = fence(directory, "node1 off --yes --json");

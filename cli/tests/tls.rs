@@ -14,7 +14,7 @@ struct Site(TempDir);
 impl Site {
     fn new() -> Site {
         let site = Site(TempDir::new().unwrap());
-        assert!(site.kodo("init --example servers").1.contains("kodo keygen --tls cluster.toml"));
+        assert!(site.kodo("init --example servers").1.contains("kodo keygen --tls"));
         assert_eq!(site.kodo("keygen --tls cluster.toml").0, 0);
         site
     }

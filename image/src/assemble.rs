@@ -96,8 +96,21 @@ pub struct Built {
     pub report: Vec<Line>,
     /// The least memory of a node, in bytes.
     pub memory: u64,
+    /// What a node needs to boot from `kodo.img`, if that was built.
+    pub disk: Option<DiskRequirements>,
     /// A sentence for each configuration, or part of one, that was not tested.
     pub untested: Vec<String>,
+}
+
+/// The smallest machine for a `kodo.img`, in bytes. Network boot needs the same memory.
+#[derive(Clone, Copy, Debug)]
+pub struct DiskRequirements {
+    /// The size of the disk.
+    pub size: u64,
+    /// The memory for a boot by BIOS.
+    pub bios_memory: u64,
+    /// The memory for a boot by UEFI.
+    pub uefi_memory: u64,
 }
 
 /// Builds the image into `request.out`.
@@ -276,7 +289,6 @@ fn assemble(
         report.push(Line::new(UNPACKED, tree.size()));
     }
     report.extend(microcode.as_ref().map(|tree| Line::new("CPU microcode", tree.size())));
-    report.extend(disk.map(|size| Line::new("kodo.img (sparse), the smallest disk for it", size)));
     let kernel_memory = match request.kernel {
         kernel::Source::Tuned => TUNED_MEMORY,
         kernel::Source::Apt | kernel::Source::Deb(_) => KERNEL_MEMORY,
@@ -289,14 +301,13 @@ fn assemble(
     };
     let memory = least(size, &trees);
     report.push(Line::new("minimum memory, booted from boot.json", memory));
-    if let Some(first) = &on_disk_packed {
+    let disk = disk.zip(on_disk_packed.as_ref()).map(|(disk_size, first)| {
         let size = size - bytes(&packed[0]) + bytes(first);
-        let bios = least(size, &listed);
-        report.push(Line::new("minimum memory, kodo.img or PXE by BIOS", bios));
-        let uefi = bios + UEFI_MEMORY + UEFI_COPIES * (bzimage + size);
-        report.push(Line::new("minimum memory, kodo.img or PXE by UEFI", uefi));
-    }
-    Ok(Built { boot: out(name::BOOT), report, memory, untested })
+        let bios_memory = least(size, &listed);
+        let uefi_memory = bios_memory + UEFI_MEMORY + UEFI_COPIES * (bzimage + size);
+        DiskRequirements { size: disk_size, bios_memory, uefi_memory }
+    });
+    Ok(Built { boot: out(name::BOOT), report, memory, disk, untested })
 }
 
 /// Checks the watchdog's driver and the module parameters of the cluster file against the kernel.

@@ -44,7 +44,7 @@ mod userland;
 mod volumes;
 mod watched;
 
-pub use assemble::{Built, Request, build};
+pub use assemble::{Built, DiskRequirements, Request, build};
 pub use error::{Error, Result};
 pub use userland::Userland;
 

@@ -215,7 +215,7 @@ impl Library {
         match path.is_some_and(|path| path.to_string_lossy().contains("watchdog")) {
             true => Ok(()),
             false => Err(Error::new(format!("this kernel has no watchdog module {driver}")).next(
-                "correct `driver` in `[watchdog]`: docs/hardware.md lists those of Debian's kernel",
+                "correct `driver` in `[watchdog]`: docs/deploy/hardware.md lists those of Debian's kernel",
             )),
         }
     }
@@ -475,18 +475,33 @@ mod tests {
         assert_eq!(selection.index(), "builtin af_packet\n");
     }
 
-    /// The manual's table has the rows of the manifest, in the same order and with the same words.
+    /// The drivers that a scenario of the lab boots.
+    const BOOTED: &str = "virtio_net vmxnet3 e1000 e1000e virtio_blk virtio_scsi vmw_pvscsi ahci nvme megaraid_sas usb_storage sdhci_pci";
+
     #[test]
-    fn the_manual_lists_what_has_a_driver() {
-        let page = include_str!("../../docs/hardware.md");
-        let rows = page.lines().filter_map(|line| line.strip_prefix("| `"));
-        let rows: Vec<_> =
-            rows.filter_map(|row| row.rsplit_once(" | ")?.0.split_once("` | ")).collect();
-        let wanted: Vec<_> = described(MANIFEST).collect();
-        for (module, drives) in &wanted {
-            println!("| `{module}` | {drives} | no |");
-        }
-        assert_eq!(rows, wanted, "docs/hardware.md lacks a line that is printed above");
+    fn reference_of_drivers_is_current() {
+        let manifest = Manifest::parse(MANIFEST).expect("reads");
+        let groups = [
+            (&manifest.modules, "every image"),
+            (&manifest.disks, "`kodo.img`, and images that need a disk"),
+            (&manifest.servers, "`kodo.img`"),
+            (&manifest.usb_serial, "images with a USB `[[node.serial]]`"),
+        ];
+        let rows = described(MANIFEST).map(|(module, devices)| {
+            let (_, images) = groups
+                .iter()
+                .find(|(all, _)| all.iter().any(|name| name == module))
+                .expect("a group");
+            let booted =
+                if BOOTED.split(' ').any(|name| name == module) { "in QEMU" } else { "no" };
+            [&format!("`{module}`")[..], devices, *images, booted].map(str::to_owned)
+        });
+        let page = format!(
+            "# Drivers\n\nA driver that was never booted is only known to load. kodo's network boot files have the drivers of `kodo.img`.\n\
+             [Hardware](../deploy/hardware.md) covers watchdogs, firmware and further modules.\n{}",
+            kodo_tests_reference::table(["driver", "devices", "included in", "booted"], rows)
+        );
+        kodo_tests_reference::assert_current("drivers.md", &page);
     }
 
     #[test]

@@ -36,15 +36,15 @@ impl Programs {
         &self,
         programs: &[Program],
     ) -> impl FnOnce(&mut dyn Progress) -> Result<Vec<Vec<u8>>> {
-        let build = match self {
+        let (build, embedded) = match self {
             Self::Checkout(workspace, effort) => {
-                Ok(Build::start(workspace, programs, *effort, Path::new("")))
+                (Some(Build::start(workspace, programs, *effort, Path::new(""))), &[][..])
             }
-            Self::Carried(all) => Err(all),
+            Self::Carried(all) => (None, &all[..]),
         };
         move |progress| match build {
-            Ok(build) => build?.finish(progress)?.iter().map(|path| read(path)).collect(),
-            Err(all) => programs.iter().map(|program| carried(all, program)).collect(),
+            Some(build) => build?.finish(progress)?.iter().map(|path| read(path)).collect(),
+            None => programs.iter().map(|program| carried(embedded, program)).collect(),
         }
     }
 

@@ -13,6 +13,10 @@ pub enum Total {
 pub trait Progress {
     /// A step begins.
     fn begin(&mut self, step: &str, total: Option<Total>);
+    /// Like `begin`, for one of the many steps that download or unpack packages.
+    fn begin_packages(&mut self, step: &str, bytes: u64) {
+        self.begin(step, Some(Total::Bytes(bytes)));
+    }
     /// This much of the open step's total is done.
     fn advance(&mut self, done: u64);
     /// The open step works on this item.

@@ -85,6 +85,6 @@ mod tests {
         let crates = |path| crates_of(&workspace(), path);
         assert_eq!(crates("cli/import/src/lib.rs"), ["cli/import"]);
         assert_eq!(crates("cli/src/removed.rs"), ["cli"]);
-        assert_eq!(crates("docs/filter.md"), ["cli", "init/config", "xtask"]);
+        assert_eq!(crates("docs/configure/filter.md"), ["cli", "init/config", "xtask"]);
     }
 }

@@ -34,6 +34,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     (
         "kodo-config",
         &[
+            "kodo-config-derive",
             "kodo-settings",
             "kodo-sealed",
             "kodo-engine",
@@ -386,6 +387,52 @@ fn every_file_with_code_says_what_it_owns() {
     for file in tracked("*.rs") {
         let text = std::fs::read_to_string(root().join(&file)).expect("source");
         assert!(text.starts_with("//!"), "{}: begins without a module doc", file.display());
+    }
+}
+
+/// The modules of `cli/src/commands` that a source file imports. `depth` is its distance from there.
+fn imported_commands(source: &str, depth: usize) -> BTreeSet<String> {
+    let code = source.split("mod tests {").next().expect("a first part");
+    let parent = "super::".repeat(depth.max(1));
+    let relative = code.split(&parent).skip(1).filter(|_| depth > 0);
+    let lists = code.split("commands::").skip(1).chain(relative).flat_map(|rest| {
+        match rest.strip_prefix('{') {
+            Some(list) => Vec::from_iter(list.split('}').take(1).flat_map(|list| list.split(','))),
+            None => vec![rest],
+        }
+    });
+    lists
+        .map(|path| path.trim().chars().take_while(|c| c.is_alphanumeric() || *c == '_').collect())
+        .collect()
+}
+
+#[test]
+fn no_import_circle_spans_two_commands() {
+    let mut imports: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
+    for file in tracked("cli/src/*.rs") {
+        let source = std::fs::read_to_string(root().join(&file)).expect("source");
+        let path = file.with_extension("").display().to_string();
+        match Vec::from_iter(path.trim_end_matches("/mod").split('/').skip(2))[..] {
+            ["main" | "cli" | "dispatch", ..] => continue,
+            ["commands", command, ref inner @ ..] => {
+                let others = imported_commands(&source, inner.len() + 1)
+                    .into_iter()
+                    .filter(|name| name != command);
+                imports.entry(command.to_owned()).or_default().extend(others);
+            }
+            _ => assert!(imported_commands(&source, 0).is_empty(), "{path} imports a command"),
+        }
+        assert!(
+            !source.contains("cli::") && !source.contains("dispatch::"),
+            "{path} imports upwards"
+        );
+    }
+    assert!(imports["diff"].contains("apply") && imports["drain"].contains("standby"));
+    while !imports.is_empty() {
+        let leaf =
+            imports.iter().find(|(_, used)| used.iter().all(|name| !imports.contains_key(name)));
+        let leaf = leaf.unwrap_or_else(|| panic!("a circle: {imports:?}")).0.clone();
+        imports.remove(&leaf);
     }
 }
 

@@ -2,7 +2,7 @@
 
 use crate::kernel_choice::KernelChoice;
 use crate::target_disk::TargetDisk;
-use crate::{Host, Need, Result, Steps, Tools};
+use crate::{DEFAULT_FILE, Host, Need, Result, Steps, Tools};
 use kodo_config::Severity;
 use kodo_image::cache::Cache;
 use kodo_image::disk::{Disk, Keys, Sizes};
@@ -14,15 +14,16 @@ use std::path::{Path, PathBuf};
 /// Build the boot image of a cluster
 #[derive(Debug, Default, clap::Args)]
 pub struct Args {
-    /// Cluster file
-    #[arg(long, value_name = "FILE", required_unless_present = "outdated")]
+    /// Cluster file [default: cluster.toml]
+    #[arg(long, value_name = "FILE")]
     cluster: Option<PathBuf>,
     /// Build nothing; list the packages of this output directory or kodo.lock that have newer
     /// versions. Exits with 0 only if all are current
     #[arg(long, value_name = "DIR", conflicts_with_all = ["cluster", "out", "to", "lock"])]
     outdated: Option<PathBuf>,
-    /// Directory for kernel, initramfs, boot.json and loader snippets
-    #[arg(long, value_name = "DIR", required_unless_present_any = ["to", "outdated"])]
+    /// Directory for kodo.img and the other boot files [default: out beside the cluster file; with
+    /// --to, none]
+    #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
     /// Write kodo.img to this disk or USB drive, after a confirmation. Partitions of volumes are kept
     #[arg(long, value_name = "DEVICE", conflicts_with = "no_disk")]
@@ -45,6 +46,9 @@ pub struct Args {
     /// Do not build kodo.img, which boots from a disk, a USB drive or a CD (ISO)
     #[arg(long, conflicts_with = "secure_boot")]
     no_disk: bool,
+    /// Also print the size of each part
+    #[arg(short, long)]
+    verbose: bool,
     #[command(flatten)]
     content: Content,
 }
@@ -80,7 +84,12 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
     if let Some(image) = &args.outdated {
         return crate::outdated::run(image);
     }
-    let cluster = args.cluster.as_deref().ok_or("--cluster is required")?;
+    let cluster = args.cluster.as_deref().unwrap_or(Path::new(DEFAULT_FILE));
+    if args.out.is_none() && args.to.is_none() && !cluster.ends_with(DEFAULT_FILE) {
+        return Err(
+            format!("name a directory with --out, because `out` is for {DEFAULT_FILE}").into()
+        );
+    }
     let open = |path| TargetDisk::at(path, &plan::load(cluster)?.0, args.erase);
     let target = args.to.as_deref().map(open).transpose()?;
     if let Some(target) = target.as_ref().filter(|_| !args.yes) {
@@ -94,9 +103,10 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
         }
         disk => disk?,
     };
-    // Without --out, the files go to a temporary directory, because they contain the cluster key.
+    let kept = args.out.clone().or_else(|| target.is_none().then(|| cluster.with_file_name("out")));
+    // Otherwise the files go to a temporary directory, because they contain the cluster key.
     let (scratch, cache);
-    let out = match &args.out {
+    let out = match &kept {
         Some(out) => out,
         None => {
             cache = Cache::user()?;
@@ -104,33 +114,53 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
             scratch.path()
         }
     };
-    let has_disk = disk.is_some();
+
     let lock = args.content.lock.as_deref().map(apt::Lock::read).transpose()?;
     let built = build_with(cluster, None, out, tools, |request| {
         (request.kernel, request.disk, request.lock) = (source, disk, lock);
         request.checks = !args.content.no_check;
     })?;
-    print!("{}", report::table(&built.report));
+    if args.verbose || built.report.iter().any(|line| !line.holds()) {
+        print!("{}", report::table(&built.report));
+    }
     for untested in &built.untested {
         println!("note: {}", untested.lines().next().unwrap_or_default().trim_end_matches(':'));
-    }
-    if args.out.is_some() {
-        if has_disk {
-            let image = out.join(artefact::name::DISK);
-            println!(
-                "{}: write it to each node's disk, or give it to `kodo update`",
-                image.display()
-            );
-        }
-        println!("{}: kernel, initramfs and command line for a hypervisor", built.boot.display());
     }
     if let Some(line) = built.report.iter().find(|line| !line.holds()) {
         return Err(format!("{} is over its budget", line.what.trim()).into());
     }
-    match target {
-        Some(target) => target.write(&out.join(artefact::name::DISK), &mut Steps::new()),
-        None => Ok(()),
+    let image = out.join(artefact::name::DISK);
+    if let Some(target) = target {
+        target.write(&image, &mut Steps::new())?;
     }
+    let option = args
+        .cluster
+        .as_ref()
+        .map(|file| format!(" --cluster {}", file.display()))
+        .unwrap_or_default();
+    let (file, next) = match (&args.to, &built.disk) {
+        (Some(device), _) => {
+            (device, format!("boot the node from this disk, and run `kodo status{option}`"))
+        }
+        (None, Some(_)) => (
+            &image,
+            format!(
+                "write it to each node's disk; for running nodes: kodo update {}{option}",
+                image.display()
+            ),
+        ),
+        (None, None) => (&built.boot, "boot the kernel and initramfs that it names".to_owned()),
+    };
+    println!("\nWrote {}.\n{}\nNext: {next}", file.display(), requirements(&built));
+    Ok(())
+}
+
+/// The memory and the disk that a node needs.
+fn requirements(built: &Built) -> String {
+    let memory = |sizes| format!("Minimum memory: {sizes}, plus what the services use");
+    let Some(disk) = &built.disk else { return memory(report::size(built.memory)) };
+    let [bios, uefi, size] = [disk.bios_memory, disk.uefi_memory, disk.size].map(report::size);
+    format!("{}\nMinimum disk size: {size}", memory(format!("{bios} with BIOS, {uefi} with UEFI")))
 }
 
 /// Builds a `kodo.img` for running nodes. Returns its path.

@@ -11,7 +11,7 @@ use kodo_qemu::front::{self, FrontOptions, control};
 use kodo_qemu::{Accel, Boot, Lab, NicModel, Options, Script, WitnessProgram};
 
 use crate::kernel_choice::KernelChoice;
-use crate::{Need, Result, Steps, Tools, image, lab_servers};
+use crate::{DEFAULT_FILE, Need, Result, Steps, Tools, image, lab_servers};
 
 /// The operator's token in the example cluster file, which is public.
 const EXAMPLE_TOKEN: &str = "kodo-example-token";
@@ -33,7 +33,7 @@ pub const TOKEN_FILE: &str = "operator.token";
 /// fails.
 #[derive(Debug, clap::Args)]
 pub struct Args {
-    /// Cluster file; the example by default
+    /// Cluster file [default: cluster.toml if it exists, or else an example]
     #[arg(long, value_name = "FILE", conflicts_with = "boot")]
     cluster: Option<PathBuf>,
     /// An existing boot.json, instead of a new build
@@ -201,10 +201,12 @@ fn start_witness(cluster: &Path, tools: &Tools, lab: &Lab) -> Result {
     })?)
 }
 
-/// The cluster file to run, by default the example.
+/// The cluster file to run, by default that of this directory, or else the example.
 fn cluster(args: &Args, home: &Path) -> Result<PathBuf> {
     if let Some(cluster) = &args.cluster {
         return Ok(cluster.clone());
+    } else if Path::new(DEFAULT_FILE).exists() {
+        return Ok(DEFAULT_FILE.into());
     }
     // In the directory of the other files that every build writes again.
     let directory = home.join("image");

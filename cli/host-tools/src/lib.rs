@@ -18,6 +18,9 @@ use kodo_image::program::Programs;
 pub use host::{Host, Need};
 pub use progress::Steps;
 
+/// The cluster file of a command that names none.
+pub const DEFAULT_FILE: &str = "cluster.toml";
+
 /// The result of a command. Its error is a message for people.
 pub type Result<T = (), E = Box<dyn std::error::Error>> = std::result::Result<T, E>;
 

@@ -12,6 +12,9 @@ pub struct Steps {
     bar: ProgressBar,
     step: String,
     since: Instant,
+    /// All steps for packages share one line.
+    is_packages_step: bool,
+    has_packages_line: bool,
 }
 
 impl Steps {
@@ -23,12 +26,15 @@ impl Steps {
             bar: ProgressBar::hidden(),
             step: String::new(),
             since: Instant::now(),
+            is_packages_step: false,
+            has_packages_line: false,
         }
     }
 }
 
 impl Progress for Steps {
     fn begin(&mut self, step: &str, total: Option<Total>) {
+        self.is_packages_step = false;
         step.clone_into(&mut self.step);
         self.since = Instant::now();
         if !self.watched {
@@ -52,6 +58,14 @@ impl Progress for Steps {
         self.bar = bar;
     }
 
+    fn begin_packages(&mut self, step: &str, bytes: u64) {
+        if !std::mem::replace(&mut self.has_packages_line, true) {
+            eprintln!("  download and unpack Debian's packages");
+        }
+        self.begin(step, Some(Total::Bytes(bytes)));
+        self.is_packages_step = true;
+    }
+
     fn advance(&mut self, done: u64) {
         self.bar.set_position(done);
     }
@@ -62,6 +76,9 @@ impl Progress for Steps {
 
     fn end(&mut self, outcome: &str) {
         self.bar.finish_and_clear();
+        if self.is_packages_step {
+            return;
+        }
         let seconds = self.since.elapsed().as_secs_f32();
         eprintln!("  {} ({outcome}, {seconds:.1} s)", self.step);
     }

@@ -6,7 +6,7 @@ use super::{Lock, Outdated, Package, Packages, client, no_client, run};
 use crate::cache::Cache;
 use crate::deb;
 use crate::error::{Error, Result};
-use crate::progress::{Progress, Total};
+use crate::progress::Progress;
 use crate::source::Source;
 use kodo_config::cluster::Suite;
 use std::cell::{OnceCell, RefCell};
@@ -255,7 +255,7 @@ impl Repository {
             attempts.push(get);
         }
         let step = format!("download {}", package.origin());
-        progress.begin(&step, Some(Total::Bytes(package.size)));
+        progress.begin_packages(&step, package.size);
         let mut reasons = String::new();
         for mut command in attempts {
             match watch_download(&mut command, dir, progress)? {

@@ -63,7 +63,7 @@ impl Command<'_> {
         };
         let program = &self.launch.command;
         Filter::from_bytes(&common.program).and_then(run).map_err(|error| {
-            format!("this host cannot run {program} in a user namespace: {error}; see docs/configuration-test.md")
+            format!("this host cannot run {program} in a user namespace: {error}; see docs/reference/configuration-test.md")
         })
     }
 

@@ -52,7 +52,7 @@ impl Loaders {
             };
             if is_revocable && package.suite != Some(Suite::NEWEST) {
                 progress.note(&format!(
-                    "{} is not from {}, which the lock file or the mirror lacks: with Secure Boot, a machine may refuse it; see docs/booting.md",
+                    "{} is not from {}, which the lock file or the mirror lacks: with Secure Boot, a machine may refuse it; see docs/deploy/booting.md",
                     package.name,
                     Suite::NEWEST
                 ));

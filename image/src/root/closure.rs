@@ -41,8 +41,8 @@ pub(crate) struct Closure {
 /// Starts with the absolute paths `from`. `more` are extra directories for the loader.
 pub(crate) fn follow(files: &dyn Files, from: &BTreeSet<String>, more: &[String]) -> Closure {
     let mut all = Closure::default();
-    let begin = |path: &String| Asked { path: path.clone(), ..Asked::default() };
-    let mut queue: VecDeque<Asked> = from.iter().map(begin).collect();
+    let begin = |path: &String| Dependency { path: path.clone(), ..Dependency::default() };
+    let mut queue: VecDeque<Dependency> = from.iter().map(begin).collect();
     while let Some(asked) = queue.pop_front() {
         if all.paths.len() >= limits::OBJECTS {
             let why = format!("more than {} objects need each other", limits::OBJECTS);
@@ -63,10 +63,10 @@ pub(crate) fn follow(files: &dyn Files, from: &BTreeSet<String>, more: &[String]
                 let wanted = object(files, &asked, &real, needs, more, &mut all.missing);
                 queue.extend(wanted);
             }
-            Ok(None) => queue.extend(script(&content).into_iter().map(|path| Asked {
+            Ok(None) => queue.extend(script(&content).into_iter().map(|path| Dependency {
                 path,
                 by: asked.path.clone(),
-                ..Asked::default()
+                ..Dependency::default()
             })),
         }
     }
@@ -75,7 +75,7 @@ pub(crate) fn follow(files: &dyn Files, from: &BTreeSet<String>, more: &[String]
 
 /// A path that an object refers to.
 #[derive(Default)]
-struct Asked {
+struct Dependency {
     path: String,
     by: String,
     /// Search directories (rpath) of the objects that led here.
@@ -85,12 +85,12 @@ struct Asked {
 /// The paths of an object's dependencies.
 fn object(
     files: &dyn Files,
-    asked: &Asked,
+    asked: &Dependency,
     real: &str,
     mut needs: elf::Needs,
     more: &[String],
     missing: &mut BTreeMap<String, BTreeSet<String>>,
-) -> Vec<Asked> {
+) -> Vec<Dependency> {
     let directory = real.rsplit_once('/').map_or("", |(directory, _)| directory);
     let expand = |path: &String| {
         path.replace("${ORIGIN}", directory)
@@ -108,8 +108,8 @@ fn object(
     if asked.path.ends_with(&format!("/{LIBC}")) {
         needs.libraries.push(UNWINDER.into());
     }
-    let next = |path: String| Asked { path, by: asked.path.clone(), rpath: rpath.clone() };
-    let mut wanted: Vec<Asked> = needs.interpreter.into_iter().map(next).collect();
+    let next = |path: String| Dependency { path, by: asked.path.clone(), rpath: rpath.clone() };
+    let mut wanted: Vec<Dependency> = needs.interpreter.into_iter().map(next).collect();
     for name in needs.libraries {
         if name.contains('/') {
             wanted.push(next(name));

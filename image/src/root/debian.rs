@@ -16,7 +16,7 @@ use crate::cache::read;
 use crate::deb;
 use crate::error::{Error, Result};
 use crate::hex::hex;
-use crate::progress::{Progress, Silent, Total};
+use crate::progress::{Progress, Silent};
 use crate::source::Source;
 use sha2::{Digest, Sha256};
 use std::collections::BTreeSet;
@@ -147,7 +147,7 @@ impl Pool<'_> {
             all => format!("unpack {} packages", all.len()),
         };
         let (total, mut done) = (debs.iter().map(|(package, _)| package.size).sum(), 0);
-        progress.begin(&step, Some(Total::Bytes(total)));
+        progress.begin_packages(&step, total);
         for (package, deb) in debs {
             let origin = package.origin();
             let (tree, room) = (&mut self.tree, &mut self.room);

@@ -30,7 +30,7 @@ pub(super) fn choose(names: &[String]) -> (Vec<String>, Option<Suite>) {
 pub fn end_of_support(packages: &[String]) -> Option<&'static str> {
     (choose(packages).1 == Some(Suite::Bookworm)).then_some(
         "PostgreSQL 15 comes from Debian 12 in every suite, and its support ends in November 2027\n  \
-         help: move the data to a new database on version 17: see docs/packages.md",
+         help: move the data to a new database on version 17: see docs/operate/packages.md",
     )
 }
 

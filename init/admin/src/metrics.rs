@@ -3,6 +3,8 @@
 //! Every state has a series of 0 or 1, but a problem has one only while it lasts. Each node reports the cluster as it
 //! sees it; the rules in `docs/prometheus` fold several answers.
 
+mod families;
+
 use std::collections::BTreeMap;
 use std::fmt::{Display, Write as _};
 
@@ -11,22 +13,28 @@ use kodo_api::{
     Status,
 };
 
+use self::families::*;
+pub use self::families::{FAMILIES, Family};
+
 #[derive(Default)]
 struct Text {
     out: String,
     family: &'static str,
+    labels: &'static [&'static str],
 }
 
 impl Text {
     /// Begins a family. Those that end in `_total` are counters.
-    fn family(&mut self, name: &'static str, help: &str) -> &mut Text {
+    fn family(&mut self, &Family { name, labels, help }: &Family) -> &mut Text {
         let kind = if name.ends_with("_total") { "counter" } else { "gauge" };
         let _ = writeln!(self.out, "# HELP kodo_{name} {help}\n# TYPE kodo_{name} {kind}");
         self.family = name;
+        self.labels = labels;
         self
     }
 
     fn value(&mut self, labels: &[(&str, &str)], value: impl Display) {
+        debug_assert!(labels.iter().all(|(name, _)| self.labels.contains(name)), "{labels:?}");
         let escaped =
             |text: &str| text.replace('\\', "\\\\").replace('"', "\\\"").replace('\n', "\\n");
         let labels: Vec<String> =
@@ -82,23 +90,20 @@ fn problems(text: &mut Text, status: &Status) {
         ];
         *counts.entry(labels).or_default() += 1;
     }
-    text.family("problems", "The problems of the status.");
+    text.family(&PROBLEMS);
     counts.iter().for_each(|(labels, count)| text.value(labels, count));
 }
 
 fn own(text: &mut Text, status: &Status) {
     let labels =
         [("cluster", &*status.cluster), ("node", &status.node), ("release", &status.release)];
-    text.family("info", "The node that answers.").value(&labels, 1);
-    text.family("healthy", "Whether the status has no concern.")
-        .flag(&[], status.health == Health::Healthy);
-    text.family("member", "Whether this node is a member with quorum.")
-        .flag(&[], status.view.is_some());
-    text.family("maintenance", "Whether maintenance is on.").flag(&[], status.maintenance);
-    text.family("uptime_seconds", "Time since this node booted.")
-        .value(&[], decimal(status.uptime_ms, 3));
-    text.family("alerts_total", "Log lines of the level alert.").value(&[], status.alerts);
-    text.family("heartbeats_rejected_total", "Frames that this node rejected.");
+    text.family(&INFO).value(&labels, 1);
+    text.family(&HEALTHY).flag(&[], status.health == Health::Healthy);
+    text.family(&MEMBER).flag(&[], status.view.is_some());
+    text.family(&MAINTENANCE).flag(&[], status.maintenance);
+    text.family(&UPTIME_SECONDS).value(&[], decimal(status.uptime_ms, 3));
+    text.family(&ALERTS_TOTAL).value(&[], status.alerts);
+    text.family(&HEARTBEATS_REJECTED_TOTAL);
     let counters = status.counters;
     for (reason, count) in [
         ("forged", counters.forged),
@@ -110,28 +115,19 @@ fn own(text: &mut Text, status: &Status) {
         text.value(&[("reason", reason)], count);
     }
     if let Some(margin) = status.lease_margin_ms {
-        text.family(
-            "lease_margin_seconds",
-            "The least time left of the lease in the last minutes.",
-        )
-        .value(&[], decimal(margin, 3));
+        text.family(&LEASE_MARGIN_SECONDS).value(&[], decimal(margin, 3));
     }
     if let Some(witness) = &status.witness {
-        text.family("witness_up", "Whether the witness answers.").flag(&[], witness.reachable);
+        text.family(&WITNESS_UP).flag(&[], witness.reachable);
     }
     if let Some(is) = status.clock.as_ref().and_then(|clock| clock.synchronized) {
-        text.family(
-            "clock_synchronized",
-            "Whether NTP servers confirmed the clock within an hour.",
-        )
-        .flag(&[], is);
+        text.family(&CLOCK_SYNCHRONIZED).flag(&[], is);
     }
     if let Some(days) = status.certificate_days {
-        text.family("api_certificate_expiry_seconds", "Time until the API's certificate expires.")
-            .value(&[], days * 86_400);
+        text.family(&API_CERTIFICATE_EXPIRY_SECONDS).value(&[], days * 86_400);
     }
     if !status.bgp.is_empty() {
-        text.family("peering_up", "Whether BGP or BFD with a router is up.");
+        text.family(&PEERING_UP);
         for session in &status.bgp {
             let bfd = (!session.bfd_off).then_some(("bfd", session.bfd));
             for (protocol, is_up) in [("bgp", session.established)].into_iter().chain(bfd) {
@@ -143,19 +139,16 @@ fn own(text: &mut Text, status: &Status) {
         }
     }
     if let Some(filter) = &status.filter {
-        text.family("filter_dropped_packets_total", "Packets that the packet filter has dropped.");
+        text.family(&FILTER_DROPPED_PACKETS_TOTAL);
         text.value(&[("chain", "input")], filter.dropped_input);
         text.value(&[("chain", "forward")], filter.dropped_forward);
     }
     if !status.acme.is_empty() {
-        text.family(
-            "acme_certificate_expiry_timestamp_seconds",
-            "When a proxy's certificate expires; 0 without one.",
-        );
+        text.family(&ACME_CERTIFICATE_EXPIRY_TIMESTAMP_SECONDS);
         for acme in &status.acme {
             text.value(&[("proxy", &acme.proxy)], acme.expires.unwrap_or(0));
         }
-        text.family("acme_failed_orders", "Orders that have failed since the last success.");
+        text.family(&ACME_FAILED_ORDERS);
         for acme in &status.acme {
             text.value(&[("proxy", &acme.proxy)], acme.failed_orders);
         }
@@ -163,19 +156,19 @@ fn own(text: &mut Text, status: &Status) {
 }
 
 fn nodes(text: &mut Text, status: &Status) {
-    text.family("node_up", "Whether a node is a member.");
+    text.family(&NODE_UP);
     for node in &status.nodes {
         text.flag(
             &[("node", &node.name)],
             matches!(node.role, ClusterRole::Active | ClusterRole::Standby),
         );
     }
-    text.family("node_standby", "Whether a node is on standby or in quarantine.");
+    text.family(&NODE_STANDBY);
     status
         .nodes
         .iter()
         .for_each(|node| text.flag(&[("node", &node.name)], node.standby || node.quarantined));
-    text.family("path_up", "Whether heartbeats pass a path to a node in both directions.");
+    text.family(&PATH_UP);
     for node in &status.nodes {
         node.paths.iter().for_each(|path| {
             text.flag(&[("node", &node.name), ("path", &path.name)], path.state == PathState::Up);
@@ -189,7 +182,7 @@ fn groups(
     counts: &BTreeMap<String, u64>,
     failovers: &[Failover],
 ) {
-    text.family("group_running", "Whether all of a group runs on a node.");
+    text.family(&GROUP_RUNNING);
     for group in &status.groups {
         status.nodes.iter().for_each(|node| {
             text.flag(
@@ -198,16 +191,13 @@ fn groups(
             );
         });
     }
-    text.family("group_failures", "The failures of a group that count on this node.");
+    text.family(&GROUP_FAILURES);
     status.groups.iter().for_each(|group| text.value(&[("group", &group.name)], group.failures));
-    text.family("failovers_total", "Failovers of a group to this node.");
+    text.family(&FAILOVERS_TOTAL);
     status.groups.iter().for_each(|group| {
         text.value(&[("group", &group.name)], counts.get(&group.name).unwrap_or(&0));
     });
-    text.family(
-        "failover_duration_seconds",
-        "The duration of a group's latest failover; 0 before the first.",
-    );
+    text.family(&FAILOVER_DURATION_SECONDS);
     for group in &status.groups {
         let latest = failovers
             .iter()
@@ -218,13 +208,13 @@ fn groups(
 }
 
 fn volumes(text: &mut Text, status: &Status) {
-    text.family("volume_synced", "Whether the replica on this node is in sync with the other one.");
+    text.family(&VOLUME_SYNCED);
     let mirrored =
         status.volumes.iter().filter(|volume| volume.kind == kodo_api::VolumeKind::Mirrored);
     mirrored.for_each(|volume| {
         text.flag(&[("volume", &volume.name)], volume.copy == CopyState::InSync);
     });
-    text.family("volume_used_ratio", "The used part of a volume that is mounted on this node.");
+    text.family(&VOLUME_USED_RATIO);
     for (volume, used) in
         status.volumes.iter().filter_map(|volume| Some((volume, volume.used_percent?)))
     {
@@ -240,7 +230,7 @@ fn balancers(text: &mut Text, status: &Status) {
             })
         })
     };
-    text.family("server_state", "The state of a real server, as this node checks it.");
+    text.family(&SERVER_STATE);
     let states = [
         ("up", ServerState::Up),
         ("down", ServerState::Down),
@@ -256,14 +246,11 @@ fn balancers(text: &mut Text, status: &Status) {
             text.flag(&labels, server.state == state);
         }
     }
-    text.family("server_weight", "The weight of a real server.");
+    text.family(&SERVER_WEIGHT);
     servers().for_each(|(labels, server)| text.value(&labels, server.weight));
-    text.family(
-        "server_connections",
-        "The open connections of a real server that this node knows.",
-    );
+    text.family(&SERVER_CONNECTIONS);
     servers().for_each(|(labels, server)| text.value(&labels, server.connections));
-    text.family("connection_table_complete", "Whether a node has the balancers' connection table.");
+    text.family(&CONNECTION_TABLE_COMPLETE);
     for (node, table) in status.nodes.iter().filter_map(|node| Some((node, node.table?))) {
         text.flag(&[("node", &node.name)], table.complete);
     }
@@ -277,14 +264,11 @@ fn write_load_metrics(text: &mut Text, status: &Status) {
             .iter()
             .map(|limit| ([("limit", limit.kind.word()), ("service", &*limit.service)], limit))
     };
-    text.family("limit", "A limit that load can reach on this node.");
+    text.family(&LIMIT);
     all().for_each(|(labels, limit)| text.value(&labels, limit.limit));
-    text.family("limit_used", "How much of it is in use.");
+    text.family(&LIMIT_USED);
     all().for_each(|(labels, limit)| text.value(&labels, limit.used));
-    text.family(
-        "member_busy",
-        "Whether a member of a group is a service that is busy on this node.",
-    );
+    text.family(&MEMBER_BUSY);
     for group in &status.groups {
         for member in &group.members {
             text.flag(&[("group", &group.name), ("member", &member.name)], member.busy.is_some());
@@ -294,7 +278,7 @@ fn write_load_metrics(text: &mut Text, status: &Status) {
 
 fn machine(text: &mut Text, machine: &Machine) {
     let sum = |time: fn(&kodo_api::Cpu) -> u64| decimal(machine.cpus.iter().map(time).sum(), 2);
-    text.family("cpu_seconds_total", "The time of all processors.");
+    text.family(&CPU_SECONDS_TOTAL);
     for (mode, time) in [
         ("user", sum(|cpu| cpu.user)),
         ("system", sum(|cpu| cpu.system)),
@@ -302,19 +286,17 @@ fn machine(text: &mut Text, machine: &Machine) {
     ] {
         text.value(&[("mode", mode)], time);
     }
-    text.family("memory_bytes", "This node's memory.").value(&[], machine.memory_total);
-    text.family("memory_available_bytes", "Memory that programs could get.")
-        .value(&[], machine.memory_available);
-    text.family("disk_bytes_total", "Bytes read from and written to disks.")
-        .value(&[], machine.disk_bytes);
+    text.family(&MEMORY_BYTES).value(&[], machine.memory_total);
+    text.family(&MEMORY_AVAILABLE_BYTES).value(&[], machine.memory_available);
+    text.family(&DISK_BYTES_TOTAL).value(&[], machine.disk_bytes);
     let sides = || {
         machine.interfaces.iter().flat_map(|nic| {
             [("received", &nic.received), ("sent", &nic.sent)]
                 .map(|(way, counters)| ([("interface", &*nic.name), ("direction", way)], counters))
         })
     };
-    text.family("network_bytes_total", "Bytes that passed an interface.");
+    text.family(&NETWORK_BYTES_TOTAL);
     sides().for_each(|(labels, side)| text.value(&labels, side.bytes));
-    text.family("network_errors_total", "Errors of an interface.");
+    text.family(&NETWORK_ERRORS_TOTAL);
     sides().for_each(|(labels, side)| text.value(&labels, side.errors));
 }

@@ -43,7 +43,7 @@ pub(crate) struct Node {
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Told {
     /// The active configuration; `None` until PID 1 has reported it.
-    pub(crate) active: Option<api::Active>,
+    pub(crate) active: Option<api::ActiveConfiguration>,
     /// The sealed update that other nodes can fetch.
     pub(crate) update: Option<Bytes>,
     /// The image that this node started from, and its slot.

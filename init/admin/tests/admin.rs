@@ -503,7 +503,7 @@ fn a_file_goes_to_pid_1_unread() {
 
 /// A PID 1 that reports this active configuration, and passes on the messages that it receives.
 fn recording_pid1(
-    active: relay::Active,
+    active: relay::ActiveConfiguration,
     update: Option<Vec<u8>>,
     others: admin::Others,
 ) -> (Child, std::sync::mpsc::Receiver<(String, Vec<u8>)>) {
@@ -541,7 +541,7 @@ fn recording_pid1(
 
 #[test]
 fn an_update_that_a_node_missed_comes_from_another_one() {
-    let active = |number, page| relay::Active {
+    let active = |number, page| relay::ActiveConfiguration {
         roots: Default::default(),
         file: 1,
         image: 2,

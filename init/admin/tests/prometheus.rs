@@ -5,6 +5,8 @@
 use std::collections::BTreeSet;
 use std::process::Command;
 
+use kodo_admin::metrics::FAMILIES;
+use kodo_tests_reference::{assert_current, table};
 use serde_json::{Value, json};
 
 const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/prometheus/rules.yml");
@@ -28,11 +30,20 @@ fn names(text: &str) -> BTreeSet<String> {
 }
 
 #[test]
-fn the_manual_lists_every_metric_and_rules_use_only_those() {
-    let families = include_str!("../src/metrics.rs").split("text.family(").skip(1);
-    let served: BTreeSet<_> =
-        families.map(|rest| rest.split('"').nth(1).unwrap().to_owned()).collect();
-    assert_eq!(names(include_str!("../../../docs/metrics.md")), served);
+fn reference_of_metrics_is_current() {
+    let rows = FAMILIES.iter().map(|family| {
+        [format!("`kodo_{}`", family.name), family.labels.join(", "), family.help.into()]
+    });
+    let page = format!(
+        "# Metrics\n\nFor [Prometheus](../operate/prometheus.md). A state is 1 if it holds, and otherwise 0. Counters begin at 0 when the node boots.\n{}",
+        table(["metric", "labels", "meaning"], rows)
+    );
+    assert_current("metrics.md", &page);
+}
+
+#[test]
+fn rules_and_dashboard_use_only_existing_metrics() {
+    let served = BTreeSet::from_iter(FAMILIES.iter().map(|family| family.name.to_owned()));
     assert!(names(&(std::fs::read_to_string(RULES).unwrap() + DASHBOARD)).is_subset(&served));
 }
 

@@ -14,7 +14,7 @@ fn secrets(secret: FileKind, path: &str) -> Result<String, String> {
 
 #[test]
 fn network_examples_are_accepted_without_warnings() {
-    let page = include_str!("../../../docs/networks.md");
+    let page = include_str!("../../../docs/deploy/networks.md");
     let files = page.split("```toml\n").skip(1).map(|rest| rest.split_once("```").unwrap().0);
     let paths = files.map(|text| {
         let cluster = Cluster::parse("networks.md", text, &secrets);

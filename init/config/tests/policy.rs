@@ -158,7 +158,7 @@ fn quarantine_is_off_until_the_file_says_when() {
 /// The example in the manual is a valid cluster file, once its nodes and services are added.
 #[test]
 fn the_guide_shows_what_is_accepted() {
-    let guide = include_str!("../../../docs/placement.md");
+    let guide = include_str!("../../../docs/configure/placement.md");
     let (_, shown) = guide.split_once("```toml\n").unwrap();
     let (shown, _) = shown.split_once("```").unwrap();
     let (node, groups) = shown.split_once("\n\n").unwrap();

@@ -103,7 +103,7 @@ impl Problem {
     pub fn text(self) -> &'static str {
         match self {
             Self::Damaged => {
-                "the replica on this node has no intact file system and is not used: see Repairs in docs/volumes.md"
+                "the replica on this node has no intact file system and is not used: see Repairs in docs/configure/volumes.md"
             }
             Self::DamagedInUse => {
                 "the only current replica is damaged at its start: back up its data while it is mounted"

@@ -140,7 +140,8 @@ impl Node {
     fn log_load(&mut self, index: ServiceIndex, busy: Option<Finding>) {
         let name = self.service_name(index);
         if let Some(finding) = busy {
-            let text = format_args!("service {name} {}; see docs/sizing.md", Found(finding));
+            let text =
+                format_args!("service {name} {}; see docs/reference/sizing.md", Found(finding));
             self.log.write(self.now, Class::new(Level::Warn, EventKind::Overloaded, &name), text);
         } else {
             let class = Class::new(Level::Info, EventKind::LoadNormal, &name);

@@ -7,7 +7,7 @@ use kodo_api::{EventKind, Reason};
 use crate::limits::{LATER, SOON};
 
 /// The kind of alert for a problem, and how long the problem must last, unless an event has reported
-/// its beginning. `None` if the reason has no alert; docs/monitoring.md explains why.
+/// its beginning. `None` if an operator has set that state, or another node sends the alert.
 pub(crate) fn rule(reason: Reason) -> Option<(EventKind, Duration)> {
     Some(match reason {
         Reason::Maintenance | Reason::Standby | Reason::Unmanaged | Reason::Reported => {
@@ -37,39 +37,41 @@ pub(crate) fn rule(reason: Reason) -> Option<(EventKind, Duration)> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::text;
+    use crate::alert::{KINDS, rank};
+    use crate::text::word;
+    use kodo_tests_reference::{assert_current, table};
+
+    const PROBLEMS: &str = "# Problems and alerts
+
+## Problems
+
+The status, Nagios, metrics, SNMP, the web page and the alerts all read one list of problems. *Critical* means that clients are not served, or soon will not be.
+An event such as a node's death causes its alert at once. Without such an event, a problem causes an alert when it has lasted for the time below.
+";
+    const ALERTS: &str = "## Alerts
+
+The most important kind comes first. [Troubleshooting](../operate/troubleshooting.md#alerts) has the causes and remedies, and
+[alert delivery](../internals/monitoring.md#alert-delivery) has the sender of each.
+";
 
     #[test]
-    fn manual_names_the_alert_of_each_reason_or_why_it_has_none() {
-        let manual = include_str!("../../../docs/monitoring.md");
-        let table = manual
-            .split_once("| reasons | severity | alert | after |")
-            .unwrap()
-            .1
-            .split("\n\n")
-            .next()
-            .unwrap();
-        for reason in Reason::ALL {
-            let word = format!("`{}`", text::word(reason));
-            let mut rows = table.lines().map(|row| Vec::from_iter(row.split(" | ")));
-            let row = rows
-                .find(|cells| cells[0].contains(&word))
-                .unwrap_or_else(|| panic!("no row has {word}"));
-            let (alert, after) = match rule(*reason) {
-                Some((kind, after)) => {
-                    assert!(crate::alert::rank(kind).is_some(), "{kind:?} is not sent");
-                    (format!("`{}`", text::word(kind)), format!("{} min |", after.as_secs() / 60))
-                }
-                None => ("none: ".to_owned(), "|".to_owned()),
+    fn reference_of_problems_is_current() {
+        let problems = Reason::ALL.iter().map(|&reason| {
+            let alert = rule(reason).map_or("none".to_owned(), |(kind, after)| {
+                assert!(rank(kind).is_some(), "{kind:?} is not sent");
+                format!("`{}` after {} min", word(kind), after.as_secs() / 60)
+            });
+            let severity = if reason == Reason::Reported {
+                "as its `cause`".into()
+            } else {
+                word(reason.severity())
             };
-            assert!(
-                row[1] == text::word(reason.severity()) || *reason == Reason::Reported,
-                "{word}"
-            );
-            assert!(
-                row[2].starts_with(&alert) && row.last().unwrap().ends_with(&after),
-                "{word}: {alert} after {after}"
-            );
-        }
+            [format!("`{}`", reason.word()), reason.meaning().into(), severity, alert]
+        });
+        let problems = table(["reason", "meaning", "severity", "alert"], problems);
+        let alerts =
+            KINDS.map(|(kind, severity, _)| [format!("`{}`", word(kind)), severity.word().into()]);
+        let alerts = table(["kind", "usual severity"], alerts);
+        assert_current("problems.md", &[PROBLEMS, &problems, ALERTS, &alerts].concat());
     }
 }

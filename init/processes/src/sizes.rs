@@ -1,4 +1,4 @@
-//! The limits that follow the machine's memory. `docs/sizing.md` lists them.
+//! The limits that follow the machine's memory. `docs/reference/sizing.md` lists them.
 
 /// The limits of one machine.
 #[derive(Clone, Copy, Debug)]
@@ -56,10 +56,10 @@ impl Sizes {
 mod tests {
     use super::*;
 
-    /// The columns of the table in `docs/sizing.md`.
+    /// The columns of the table in `docs/reference/sizing.md`.
     #[test]
     fn manual_has_the_limits_of_three_machines() {
-        let manual = include_str!("../../../docs/sizing.md").replace(',', "");
+        let manual = include_str!("../../../docs/reference/sizing.md").replace(',', "");
         let limits = [
             Sizes::open_files,
             Sizes::proxy_connections,

@@ -42,7 +42,7 @@ macro_rules! table {
                 share: Share::High,
                 ..helper("balancer", "update the balancers' rules, or copy their connections")
             };
-            Disk (helpers::disk::run) = helper("disk", "write to the state partition");
+            Disk (helpers::state_partition::run) = helper("disk", "write to the state partition");
             Slots (helpers::slots::run) = helper("slots", "install or confirm images");
             Files (helpers::files::run) = Spec {
                 start: Start::OnDemand,

@@ -1,14 +1,8 @@
-//! Holds the manual's tables of processes to the table in the code.
+//! Generates the reference page of the processes.
 
 use kodo_processes::Process;
 use kodo_processes::spec::{Death, Hang, Limits, Network, Privileges, Reads, Share, Spec};
-
-/// The page must have these rows in this order, as a whole table.
-fn assert_table(page: &str, cells: impl Fn(&Spec) -> String) {
-    let row = |process: Process| format!("| `{}` | {} |\n", process.name(), cells(process.spec()));
-    let rows = Process::ALL.map(row).concat();
-    assert!(page.contains(&format!("--- |\n{rows}\n")), "the table must be:\n{rows}");
-}
+use kodo_tests_reference::{assert_current, table};
 
 fn privileges(spec: &Spec) -> String {
     let (network, reads) = match spec.privileges {
@@ -36,39 +30,57 @@ fn privileges(spec: &Spec) -> String {
     format!("user{network}{reads}")
 }
 
-#[test]
-fn privileges_and_shares_are_documented() {
-    assert_table(include_str!("../../../docs/concepts.md"), |spec| {
-        let limited = |priority, limits: Limits| format!("{priority}, {} MiB", limits.memory >> 20);
-        let share = match spec.share {
-            Share::RealTime(_) => "real-time".into(),
-            Share::High => "high".into(),
-            Share::Normal => "normal".into(),
-            Share::Low => "low".into(),
-            Share::Favoured(limits) => limited("high", limits),
-            Share::Restrained(limits) => limited("low", limits),
-        };
-        format!("{} | {} | {share}", spec.job, privileges(spec))
-    });
+fn share(spec: &Spec) -> String {
+    let limited = |priority, limits: Limits| format!("{priority}, {} MiB", limits.memory >> 20);
+    match spec.share {
+        Share::RealTime(_) => "real-time".into(),
+        Share::High => "high".into(),
+        Share::Normal => "normal".into(),
+        Share::Low => "low".into(),
+        Share::Favoured(limits) => limited("high", limits),
+        Share::Restrained(limits) => limited("low", limits),
+    }
 }
 
+fn row(process: Process) -> [String; 6] {
+    let spec = process.spec();
+    let death = match spec.death {
+        Death::Reset => "reset",
+        Death::Restart => "restart",
+        Death::TaskFails => "its task fails",
+    };
+    let result = if spec.is_helper() { "alert" } else { death };
+    let hang = match spec.hang {
+        Hang::Ping { silence, patience } => {
+            format!("{result} after {} s", (silence + patience).as_secs())
+        }
+        Hang::Deadline(time) => format!("{result} after {} s", time.as_secs()),
+        Hang::Watchdog => "reset by the watchdog".into(),
+        Hang::Tolerated => "nothing: it may wait for a device".into(),
+    };
+    [
+        format!("`{}`", process.name()),
+        spec.job.into(),
+        privileges(spec),
+        share(spec),
+        death.into(),
+        hang,
+    ]
+}
+
+const INTRODUCTION: &str = "# Processes
+
+A process runs only if the node needs it. One marked *user* has its own user ID and a seccomp filter, and can open only the files listed.
+A *jailed* process sees one directory and no network. Priorities are relative to those of services.
+[Failure detection](../internals/failure-detection.md#the-nodes-own-processes) explains the last two columns.
+";
+
 #[test]
-fn deaths_and_hangs_are_documented() {
-    assert_table(include_str!("../../../docs/watching.md"), |spec| {
-        let death = match spec.death {
-            Death::Reset => "reset",
-            Death::Restart => "restart",
-            Death::TaskFails => "its task fails",
-        };
-        let result = if spec.is_helper() { "alert" } else { death };
-        let hang = match spec.hang {
-            Hang::Ping { silence, patience } => {
-                format!("{result} after {} s", (silence + patience).as_secs())
-            }
-            Hang::Deadline(time) => format!("{result} after {} s", time.as_secs()),
-            Hang::Watchdog => "reset by the watchdog".into(),
-            Hang::Tolerated => "nothing: it may wait for a device".into(),
-        };
-        format!("{death} | {hang}")
-    });
+fn reference_of_processes_is_current() {
+    let head =
+        ["process", "job", "privileges", "priority, memory limit", "if it exits", "if it hangs"];
+    assert_current(
+        "processes.md",
+        &format!("{INTRODUCTION}{}", table(head, Process::ALL.map(row))),
+    );
 }

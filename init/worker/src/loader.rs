@@ -14,7 +14,7 @@ use kodo_config::files::{self, Listing};
 use kodo_config::start::{self, Start};
 use kodo_config::{Bundle, FileKind, secrets};
 use kodo_node::WITNESS_PORT;
-use kodo_processes::admin::Active;
+use kodo_processes::admin::ActiveConfiguration;
 use kodo_processes::loader::{Boot, FromLoader};
 use kodo_processes::spawn;
 use kodo_sealed::root::{self, Roots};
@@ -110,7 +110,7 @@ pub fn settings(
     let boot = Boot {
         cluster: cluster.name.clone(),
         plan,
-        active: Active { roots: versions.status(), ..active },
+        active: ActiveConfiguration { roots: versions.status(), ..active },
         watchdog: cluster.watchdog.timeout + config.engine.timing.keepalive.min(SLACK),
         softdog: cluster.watchdog.softdog,
         kernel_parameters: cluster.image.kernel_parameters.clone(),
@@ -184,14 +184,19 @@ fn identify(cluster: &Cluster, machine: &Machine, pid1: &mut Link) -> Outcome<us
 }
 
 /// The cluster file and service files of this image, which are active at first.
-fn active(cluster: &Cluster, file: u64) -> Active {
+fn active(cluster: &Cluster, file: u64) -> ActiveConfiguration {
     let listing = |service: &cluster::Service| {
         let bytes = fs::read(format!("{}/{}", jailed(files::DIRECTORY), service.name)).ok()?;
         let digest = Listing::from_bytes(&bytes)?.digest;
         Some((service.name.clone(), digest))
     };
     let files = cluster.services.iter().filter_map(listing).collect();
-    Active { file, image: files::image(file, &files), files, ..Active::default() }
+    ActiveConfiguration {
+        file,
+        image: files::image(file, &files),
+        files,
+        ..ActiveConfiguration::default()
+    }
 }
 
 /// Reads how the image starts the services that have a root.

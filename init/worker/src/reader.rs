@@ -18,7 +18,7 @@ use kodo_channel::memory::{content, share};
 use kodo_channel::{DATAGRAM, Link};
 use kodo_config::{Bundle, Change, Cluster, Diagnostic, Severity, Takes, Update};
 use kodo_engine::Key;
-use kodo_processes::admin::{Active, FILE_TEXT};
+use kodo_processes::admin::{ActiveConfiguration, FILE_TEXT};
 use kodo_processes::reader::{FromReader, Part, Read, Source, ToReader};
 use kodo_sealed::bundle::LARGEST;
 use kodo_sealed::manifest::AnyUpdate;
@@ -64,7 +64,7 @@ struct Known {
     node: String,
     image: Running,
     running: Running,
-    active: Active,
+    active: ActiveConfiguration,
 }
 
 /// The result of reading an update.
@@ -239,7 +239,7 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
         settings,
         changes: lines(&changes.collect::<Vec<String>>()),
         key_step: api::KeyStep::between(&old.keys, &new.keys),
-        active: Active {
+        active: ActiveConfiguration {
             file: config.engine.file_hash,
             number,
             files,

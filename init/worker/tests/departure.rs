@@ -183,7 +183,7 @@ fn two_nodes_never_reboot_together() {
     }
 }
 
-/// The first step of adding a node, as `docs/upgrading.md` describes it.
+/// The first step of adding a node, as `docs/operate/resizing.md` describes it.
 #[test]
 fn a_pair_changes_to_a_file_with_a_third_node() {
     let mut world = pair(&[("[[node.serial]]\ndevice = \"ttyS1\"\nbaud = 115200\n", "")]);

@@ -5,7 +5,7 @@
 //! address tables and helpers, service processes, power, watchdogs and operators. A [`plan::Plan`]
 //! determines a run bit for bit. Each run has a phase with faults, and then a healed phase in which
 //! the cluster must settle. Checkers outside the nodes judge every step by the promises of
-//! docs/protocol.md.
+//! docs/internals/protocol.md.
 //!
 //! The checkers never decode a heartbeat or ask a node whether it kept a promise: they use wires
 //! and address tables. Read first: [`plan`], then [`scenario`], then `check`.

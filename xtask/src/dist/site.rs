@@ -28,7 +28,7 @@ pub(crate) fn build() -> Result<PathBuf> {
     for page in git(&["ls-files", "docs/*.md", ":(glob)*.md"])?.lines() {
         let page = Path::new(page).with_extension("html");
         let links = broken_links(&site.join(&page))
-            .map_err(|_| format!("the README's tables lack {}", page.display()))?;
+            .map_err(|_| format!("docs/README.md lacks {}", page.display()))?;
         broken.extend(links.iter().map(|link| format!("{}: {link}", page.display())));
     }
     if !broken.is_empty() {
@@ -70,24 +70,17 @@ fn links(text: &str) -> impl Iterator<Item = (&str, &str)> {
     })
 }
 
-/// The table of contents, from the README's tables of pages. A README.md among them lists its own directory.
+/// The table of contents, from the headings and lists of the manual's first page.
 fn summary(sources: &Path) -> Result<String> {
-    let readme = fs::read_to_string(sources.join("README.md"))?;
-    let (_, tables) = readme.split_once("\n## Manual\n").ok_or("the README lists no pages")?;
-    let capitalized = |text: &str| text[..1].to_uppercase() + &text[1..];
-    let mut summary = "[kodo](README.md)\n".to_owned();
-    for row in tables.lines() {
-        if let Some(title) = row.strip_prefix("| ").and_then(|rest| rest.strip_suffix(" | |")) {
-            summary += &format!("\n# {}\n\n", capitalized(title));
+    let mut summary = "[kodo](README.md)\n[Manual](docs/README.md)\n".to_owned();
+    for line in fs::read_to_string(sources.join("docs/README.md"))?.lines() {
+        if let Some(title) = line.strip_prefix("## ") {
+            summary += &format!("\n# {title}\n\n");
         }
-        for (label, page) in links(row) {
-            summary += &format!("- [{}]({page})\n", capitalized(label));
-            let Some(directory) = page.strip_suffix("README.md") else { continue };
-            for inner in git(&["ls-files", directory])?.lines().filter(|inner| *inner != page) {
-                let text = fs::read_to_string(sources.join(inner))?;
-                let title = text.lines().next().unwrap_or(inner).trim_start_matches("# ");
-                summary += &format!("  - [{title}]({inner})\n");
-            }
+        for (label, page) in links(line) {
+            let page =
+                page.strip_prefix("../").map_or_else(|| format!("docs/{page}"), str::to_owned);
+            summary += &format!("- [{label}]({page})\n");
         }
     }
     Ok(summary)

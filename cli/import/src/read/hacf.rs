@@ -185,7 +185,7 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
         fence::stonith_host(draft, &words, &place);
     }
     settings.failback = failback.map_or(Failback::Auto, |(failback, _)| failback);
-    timing(draft, times, files.is_empty());
+    set_timing(draft, times, files.is_empty());
     Ok(settings)
 }
 
@@ -257,8 +257,9 @@ fn slowest(
     }
 }
 
-fn timing(draft: &mut Draft, times: [Option<(Time, Place)>; 4], missing: bool) {
-    let place = times[1].as_ref().map(|(_, place)| place.clone());
+fn set_timing(draft: &mut Draft, times: [Option<(Time, Place)>; 4], missing: bool) {
+    let [_, deadtime, ..] = &times;
+    let place = deadtime.as_ref().map(|(_, place)| place.clone());
     let source = match &place {
         Some(place) => place.to_string(),
         None if missing => NOT_GIVEN.to_owned(),

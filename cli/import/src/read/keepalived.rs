@@ -213,7 +213,7 @@ fn foreign(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
                 other => other != "router_id",
             });
             if !inside.is_empty() {
-                let why = "not imported; for alerts add `[[mail]]` or `[[snmp.trap]]` (docs/monitoring.md)";
+                let why = "not imported; for alerts add `[[mail]]` or `[[snmp.trap]]` (docs/operate/monitoring.md)";
                 draft.dropped(&block.place, &shown(&rest), why);
             }
         }

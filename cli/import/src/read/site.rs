@@ -152,7 +152,7 @@ impl Site<'_> {
 
     /// Reports that a certificate is no longer renewed.
     fn lose_renewal(&mut self, place: &Place, what: &str) {
-        let why = "nothing renews the certificate any more, because no ACME client runs beside a service: renew it on your host and run `kodo apply`, or let a `[[proxy]]` with `acme` serve HTTPS (docs/proxy.md)";
+        let why = "nothing renews the certificate any more, because no ACME client runs beside a service: renew it on your host and run `kodo apply`, or let a `[[proxy]]` with `acme` serve HTTPS (docs/operate/certificates.md)";
         self.draft.lost(place, what, why);
     }
 

@@ -44,7 +44,7 @@ pub(crate) fn check(draft: &mut Draft, text: &str) {
     }
     check.sample_pages();
     check.hidden_programs();
-    check.tracking();
+    check.report_lost_tracking();
 }
 
 fn has_recipe(service: &Service, name: &str) -> bool {
@@ -232,7 +232,7 @@ impl Check<'_> {
     }
 
     /// The first VIP of each group at which no imported program listens, as a clause of a note.
-    fn silence(&self) -> Option<String> {
+    fn unanswered_vips(&self) -> Option<String> {
         let is_answered = |member: &Member| {
             member.vip().is_some_and(|vip| {
                 self.old.listeners.iter().any(|listener| listener.is_at(vip.address))
@@ -248,7 +248,7 @@ impl Check<'_> {
 
     /// Reports the programs that stood behind one that is not imported.
     fn hidden_programs(&mut self) {
-        let silence = self.silence();
+        let silence = self.unanswered_vips();
         let is_used = |listener: &Listener| {
             listener.is_public()
                 || (silence.is_none()
@@ -264,8 +264,9 @@ impl Check<'_> {
         }
     }
 
-    fn tracking(&mut self) {
-        let effect = self.silence().map(|silence| format!(", so {silence}")).unwrap_or_default();
+    fn report_lost_tracking(&mut self) {
+        let effect =
+            self.unanswered_vips().map(|silence| format!(", so {silence}")).unwrap_or_default();
         for Watch { place, was, process, program, .. } in &self.old.watches {
             let why = match (program, process) {
                 (Some((name, file)), _) => {

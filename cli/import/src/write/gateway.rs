@@ -42,7 +42,7 @@ pub(super) fn add_vips(draft: &mut Draft, known: &Known) {
         else {
             return;
         };
-        let why = "it had no VIP, and a router needs one on each LAN: one is added, marked REPLACE";
+        let why = "a router needs a VIP on each LAN, so one was added here, marked REPLACE";
         draft.guessed(&rule.place, &format!("the interface {}", interface.name), why);
         let doubt = Some(if is_uplink {
             "a free address on the uplink, and its prefix length"

@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
-use kodo_api::{self as api, Active, FileRefused, PeerReport, ServiceRoot};
+use kodo_api::{self as api, ActiveConfiguration, FileRefused, PeerReport, ServiceRoot};
 use kodo_processes::admin::ToNode;
 use tokio::time::{sleep, timeout};
 
@@ -17,10 +17,10 @@ use crate::{AdminConfig, Name, limits};
 /// For each other node that answers: this node's active configuration when it asked, and the other
 /// node's report.
 #[derive(Debug, Default)]
-pub(crate) struct Heard(Mutex<BTreeMap<Name, (Option<Active>, PeerReport)>>);
+pub(crate) struct Heard(Mutex<BTreeMap<Name, (Option<ActiveConfiguration>, PeerReport)>>);
 
 impl Heard {
-    fn all(&self) -> MutexGuard<'_, BTreeMap<Name, (Option<Active>, PeerReport)>> {
+    fn all(&self) -> MutexGuard<'_, BTreeMap<Name, (Option<ActiveConfiguration>, PeerReport)>> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
@@ -36,7 +36,7 @@ impl Heard {
     }
 
     /// Adds to a status this node's active configuration, and the nodes that have other files.
-    pub(crate) fn complete(&self, status: &mut api::Status, active: Active) {
+    pub(crate) fn complete(&self, status: &mut api::Status, active: ActiveConfiguration) {
         let heard = self.all();
         for node in &mut status.nodes {
             let theirs = heard.iter().find(|(name, _)| **name == *node.name);

@@ -93,7 +93,7 @@ pub fn judge(status: &mut Status, faults: &[Fault]) {
             }
         }
     }));
-    let is_volatile = |active: &crate::Active| {
+    let is_volatile = |active: &crate::ActiveConfiguration| {
         active.number > 0
             && active.applied.as_ref().is_some_and(|applied| {
                 applied.storage == crate::Storage::None && applied.install == crate::Install::Done

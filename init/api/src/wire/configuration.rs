@@ -24,7 +24,7 @@ pub const FILE_DIFF: &str = "/v1/file/diff";
 pub struct PeerReport {
     /// Its active configuration.
     #[serde(flatten)]
-    pub active: Active,
+    pub active: ActiveConfiguration,
     /// Version and build of kodo on it.
     #[serde(default = "super::status::first_release")]
     pub release: String,
@@ -36,7 +36,8 @@ pub struct PeerReport {
 /// The active configuration of a node: its cluster file, and the files that its services serve.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
-pub struct Active {
+#[cfg_attr(feature = "schema", schemars(rename = "Active"))]
+pub struct ActiveConfiguration {
     /// Hash of the cluster file.
     pub file: String,
     /// Hash of the configuration in the node's image. Nodes whose images have the same cluster file
@@ -66,10 +67,10 @@ pub struct ServiceRoot {
     pub deployed: Option<String>,
 }
 
-impl Active {
+impl ActiveConfiguration {
     /// Whether a node with this configuration missed an update that the node with `other` has.
     #[must_use]
-    pub fn misses(&self, other: &Active) -> bool {
+    pub fn misses(&self, other: &ActiveConfiguration) -> bool {
         self.image == other.image && self.number < other.number
     }
 }

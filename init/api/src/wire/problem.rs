@@ -76,12 +76,12 @@ impl Problem {
 }
 
 macro_rules! reasons {
-    ($($(#[$meaning:meta])* $name:ident $word:literal $severity:ident $scope:ident,)*) => {
+    ($($(#[doc = $meaning:literal])* $name:ident $word:literal $severity:ident $scope:ident,)*) => {
         /// Why a cluster is not healthy.
         #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
         #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
         pub enum Reason {
-            $($(#[$meaning])* #[serde(rename = $word)] $name,)*
+            $($(#[doc = $meaning])* #[serde(rename = $word)] $name,)*
             /// A reason that only a newer node knows.
             #[serde(other, rename = "unknown")]
             Unknown,
@@ -95,6 +95,12 @@ macro_rules! reasons {
             #[must_use]
             pub fn word(self) -> &'static str {
                 match self { $(Reason::$name => $word,)* Reason::Unknown => "unknown" }
+            }
+
+            /// Its doc comment, for the manual.
+            #[must_use]
+            pub fn meaning(self) -> &'static str {
+                match self { $(Reason::$name => concat!($($meaning),*).trim(),)* Reason::Unknown => "" }
             }
 
             /// The severity of its problems.

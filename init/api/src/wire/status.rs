@@ -5,8 +5,8 @@ use std::collections::BTreeMap;
 use serde::{Deserialize, Serialize};
 
 use crate::{
-    AcmeCertificate, Active, Balancer, Clock, ClusterRole, FilterSummary, ForwardedTable, Group,
-    Holdup, Limit, Node, Peering, PeeringTrial, Problem, Slots, Volume,
+    AcmeCertificate, ActiveConfiguration, Balancer, Clock, ClusterRole, FilterSummary,
+    ForwardedTable, Group, Holdup, Limit, Node, Peering, PeeringTrial, Problem, Slots, Volume,
 };
 
 /// `GET`: the node's [`Status`].
@@ -32,7 +32,7 @@ pub struct Status {
     pub file: String,
     /// The active configuration of the node; `null` from an older node.
     #[serde(default)]
-    pub active: Option<Active>,
+    pub active: Option<ActiveConfiguration>,
     /// The image that the node started from; `null` if that was neither a `kodo.img` nor an image
     /// from `kodo boot-server`.
     #[serde(default)]

@@ -64,7 +64,7 @@ impl Cluster {
         if !fixed.is_empty() {
             return Err(format!(
                 "running nodes cannot apply these changes:{fixed}\nbuild an image of the new \
-                 file, and install it with `kodo update`: see docs/upgrading.md"
+                 file, and install it with `kodo update`: see docs/operate/upgrading.md"
             ));
         }
         self.hears(old)

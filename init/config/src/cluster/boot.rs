@@ -90,7 +90,7 @@ impl Suite {
             "Debian 12 (bookworm) has had no regular support since July 2026, and its long-term \
              support ends in June 2028\n  \
              help: write `suite = \"trixie\"` in `[cluster]`, build an image, and install it with \
-             `kodo update`. A database keeps its version: see docs/packages.md",
+             `kodo update`. A database keeps its version: see docs/operate/packages.md",
         )
     }
 }

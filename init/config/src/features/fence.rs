@@ -3,6 +3,7 @@
 use core::net::IpAddr;
 use core::time::Duration;
 
+use kodo_config_derive::Documented;
 use kodo_settings::Secret;
 use kodo_settings::time::Show;
 use serde::Deserialize;
@@ -17,17 +18,38 @@ use crate::shared::password;
 use crate::shared::secrets::{FileKind, Loader};
 use crate::shared::value::{self, Choice, Parsed, Text};
 
-/// `[[node.fence]]`
-#[derive(Debug, Deserialize)]
+/// The BMC (management controller) that powers the preceding `[[node]]` off and on, for [power
+/// fencing](../deploy/fencing.md). A node can have up to 4.
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// `"ipmi"` for IPMI 2.0 over LAN, `"redfish"` for Redfish over HTTPS.
     pub(crate) kind: Text<FenceKind>,
+    /// The BMC's IP address, which the other nodes must reach.
     pub(crate) address: Text<IpAddr>,
+    /// Its port.
+    ///
+    /// Default: `623` for IPMI, `443` for Redfish
     pub(crate) port: Option<Spanned<u16>>,
+    /// A BMC user with the privilege to control power: `operator`.
     pub(crate) user: Spanned<String>,
+    /// That user's password. Anyone who can read the cluster file can read it.
     pub(crate) password: Option<Text<Secret>>,
+    /// Instead of `password`: a file that contains only the password. Spaces count as part of the password.
     pub(crate) password_file: Option<Spanned<String>>,
+    /// For a Redfish BMC with several systems: the last part of this machine's Redfish URL.
+    ///
+    /// Default: the only one
     pub(crate) system: Option<Spanned<String>>,
+    /// Fencing succeeds only if all BMCs of one level succeed, as is needed for two power supplies. If one
+    /// of them fails, the next level is tried.
+    ///
+    /// Default: `1`
     pub(crate) level: Option<Spanned<u8>>,
+    /// The BMC must confirm a command within this time, retries included.
+    ///
+    /// Default: `"20s"`
     pub(crate) timeout: Option<Text<Duration>>,
 }
 

@@ -63,7 +63,7 @@ pub(crate) fn read(
         // A similar name is often another sysctl, so none is suggested.
         sink.error(value, format!("the sysctl `{name}` cannot be set"))
             .because("a node sizes its kernel itself, and failover depends on some of these settings")
-            .help("remove this line, or correct its name: docs/cluster-file.md lists those that `[sysctl]` takes");
+            .help("remove this line, or correct its name: docs/reference/keys.md lists those that `[sysctl]` takes");
         return;
     };
     if all.contains_key(name) {

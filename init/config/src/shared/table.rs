@@ -226,14 +226,24 @@ impl<'a> Table<'a> {
 #[derive(Debug, Deserialize)]
 struct Nothing {}
 
+/// The lines of a doc comment.
+pub(crate) type DocComment = &'static [&'static str];
+
+/// The doc comments of a table's struct. They are written for users: see `tools::keys::Description`.
+#[cfg_attr(not(feature = "report"), allow(dead_code, reason = "a node prints no reference"))]
+pub(crate) trait Documented {
+    const TABLE: DocComment;
+    const KEYS: &'static [(&'static str, DocComment)];
+}
+
 /// Collects the tables of the cluster file. Two structs may share a header.
 pub(crate) trait Catalogue {
     /// Adds the fields of a struct as keys.
-    fn add<T: DeserializeOwned>(&mut self, header: &'static str) {
+    fn add<T: DeserializeOwned + Documented>(&mut self, header: &'static str) {
         self.add_names(header, &fields::<T>());
     }
 
-    /// Adds keys that have no struct.
+    /// Adds the keys of `[sysctl]`, which have no struct.
     fn add_names(&mut self, header: &'static str, keys: &[&'static str]);
 }
 

@@ -1,11 +1,15 @@
-//! Lists the keys of the cluster file with their types, for `kodo schema`.
+//! Lists the keys of the cluster file with their types and descriptions, for `kodo schema` and the manual.
 //!
 //! The parser itself is asked: each key is given a value of each TOML type.
+
+#[cfg(test)]
+mod reference;
 
 use serde::de::DeserializeOwned;
 
 use crate::assembly::read;
-use crate::shared::table::{Catalogue, fields};
+use crate::features::sysctl;
+use crate::shared::table::{Catalogue, DocComment, Documented, fields};
 
 /// A form of value in TOML.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -47,6 +51,38 @@ pub struct Key {
     pub choices: Vec<String>,
     /// Whether its table must always have it.
     pub is_required: bool,
+    /// Its own description.
+    pub description: Description,
+    /// The description of its table.
+    pub table: Description,
+}
+
+/// The paragraphs of a key's or a table's doc comment, in Markdown.
+#[derive(Clone, Debug, Default)]
+pub struct Description {
+    /// All but the following two.
+    pub meaning: String,
+    /// The paragraph after `Default:`.
+    pub default: Option<String>,
+    /// The paragraph after `Change:`, which names the cost of a change. A table's applies to each key
+    /// that has none.
+    pub change: Option<String>,
+}
+
+impl Description {
+    fn parse(comment: DocComment) -> Description {
+        let mut description = Description::default();
+        for lines in comment.split(|line| line.is_empty()) {
+            let paragraph = lines.concat();
+            match paragraph.trim().split_once(": ") {
+                Some(("Default", value)) => description.default = Some(value.to_owned()),
+                Some(("Change", cost)) => description.change = Some(cost.to_owned()),
+                _ => description.meaning += &paragraph,
+            }
+        }
+        description.meaning = description.meaning.trim().to_owned();
+        description
+    }
 }
 
 /// All keys. Those of a table come before those of its sub-tables.
@@ -88,25 +124,52 @@ fn probe(header: &'static str, names: &[&'static str], objection: fn(&str) -> St
             forms: accepted(name).iter().map(|(form, _)| *form).collect(),
             choices: quoted.split_terminator('"').step_by(2).map(str::to_owned).collect(),
             is_required: objection(&without_it).starts_with(MISSING),
+            description: Description::default(),
+            table: Description::default(),
         }
     };
     names.iter().map(key).collect()
 }
 
 impl Catalogue for Vec<Key> {
-    fn add<T: DeserializeOwned>(&mut self, header: &'static str) {
-        self.extend(probe(header, &fields::<T>(), objection::<T>));
+    fn add<T: DeserializeOwned + Documented>(&mut self, header: &'static str) {
+        for key in probe(header, &fields::<T>(), objection::<T>) {
+            let comment = T::KEYS.iter().find(|(name, _)| *name == key.name);
+            let description = Description::parse(comment.map_or(&[], |(_, lines)| lines));
+            self.push(Key { description, table: Description::parse(T::TABLE), ..key });
+        }
     }
 
     fn add_names(&mut self, header: &'static str, names: &[&'static str]) {
-        let forms = vec![Form::String, Form::Integer];
-        let key = |name| Key {
-            header,
-            name,
-            forms: forms.clone(),
-            choices: Vec::new(),
-            is_required: false,
-        };
-        self.extend(names.iter().copied().map(key));
+        self.extend(names.iter().zip(sysctl::KNOWN).map(|(name, (_, count, range))| {
+            let numbers = if count == 1 {
+                "A number".to_owned()
+            } else {
+                format!("{count} numbers in quotes")
+            };
+            let default = match *name {
+                "kernel.io_uring_disabled" | "fs.protected_regular" => "`2`",
+                "net.core.somaxconn" => "`65535`",
+                "net.ipv4.tcp_tw_reuse" => "`1`",
+                _ => "the kernel's",
+            };
+            let meaning = format!("{numbers}, from {} to {}.", range.start(), range.end());
+            Key {
+                header,
+                name,
+                forms: vec![Form::String, Form::Integer],
+                choices: Vec::new(),
+                is_required: false,
+                description: Description { meaning, default: Some(default.into()), change: None },
+                table: Description::parse(SYSCTL),
+            }
+        }));
     }
 }
+
+const SYSCTL: DocComment = &[
+    "Settings of every node's kernel, with [the kernel's names and meanings](https://docs.kernel.org/networking/ip-sysctl.html):",
+    " `net.core.somaxconn = 8192`. Other names are refused, because some would break failover.",
+    "",
+    "Change: live",
+];

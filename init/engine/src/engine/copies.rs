@@ -12,7 +12,7 @@
 //! The right is in memory only, and lasts for T on the partner's clock, from when the partner
 //! *sent* the heartbeat that the holder's one echoes. The holder counts T′ from when it *received*
 //! that heartbeat, which is later. [`right`] has the partner's side. See "Mirrored data" in
-//! `docs/protocol.md`.
+//! `docs/internals/protocol.md`.
 //!
 //! Without a right, [`level`] may still prove that the copy here is current.
 //!

@@ -11,7 +11,7 @@ use kodo_processes::spec::Start;
 use kodo_sys::seqpacket;
 
 use super::processes::Phase;
-use super::reload::Asked;
+use super::reload::UpdateOrigin;
 use super::{OWN_TOKEN, Pid1};
 
 impl Pid1 {
@@ -25,10 +25,10 @@ impl Pid1 {
                 self.give(Input::Operator(token, request));
             }
             ToNode::File { token, operator, stage } => {
-                self.read_update(Asked::by_operator(token, operator, stage), memory);
+                self.read_update(UpdateOrigin::by_operator(token, operator, stage), memory);
             }
             ToNode::ImageFile { token, operator } => {
-                self.read_update(Asked::of_image(token, operator), memory);
+                self.read_update(UpdateOrigin::of_image(token, operator), memory);
             }
             ToNode::Image { token, step } => self.image(token, step, memory.as_ref()),
             ToNode::Volume { token, operator, order } => {
@@ -46,11 +46,11 @@ impl Pid1 {
             ToNode::Renew { token, proxy } => self.renew_certificate(token, proxy.as_str().into()),
             ToNode::Enrol(token) => self.enrol(token),
             ToNode::Offer { token, operator } => {
-                self.read_update(Asked::announced(token, operator), memory);
+                self.read_update(UpdateOrigin::announced(token, operator), memory);
             }
             ToNode::Transfer(token) => self.transfer(token, memory.as_ref()),
             ToNode::Handed { token, node } => {
-                self.read_update(Asked::by_node(token, node), memory);
+                self.read_update(UpdateOrigin::by_node(token, node), memory);
             }
             ToNode::Stream(process) => self.pass_stream(process, memory.as_ref()),
             ToNode::BalancerList if self.processes.is_idle(Process::Balancer) => {

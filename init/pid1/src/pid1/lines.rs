@@ -12,7 +12,7 @@ use kodo_sys::poll::Interest;
 use kodo_sys::tty::SerialLine;
 
 use super::Pid1;
-use super::key::Key;
+use super::poll_source::PollSource;
 
 /// A UART delivers a few bytes at a time. After the first ones the loop waits this long and then
 /// reads the rest together. A wake-up for each delivery would cost more than all other heartbeats.
@@ -48,7 +48,7 @@ impl Lines {
 impl Pid1 {
     /// A helper has opened a line.
     pub(super) fn line_ready(&mut self, line: Line, tty: OwnedFd) {
-        if let Err(error) = self.listen(&tty, Key::Line(line)) {
+        if let Err(error) = self.listen(&tty, PollSource::Line(line)) {
             return self
                 .note(&Reason::PathDown.raised(), &format!("serial line {}: {error}", line.0));
         }
@@ -137,7 +137,7 @@ impl Pid1 {
                 (false, false) => Interest::Read,
             };
             // The device was registered when it was opened, so this does not fail.
-            let _ = self.poller.modify(link.device(), Key::Line(line).number(), interest);
+            let _ = self.poller.modify(link.device(), PollSource::Line(line).number(), interest);
         }
     }
 }

@@ -11,6 +11,7 @@
 mod admin;
 mod balancer;
 mod bgp;
+mod dhcp;
 mod disk;
 mod dispatch;
 mod events;
@@ -19,14 +20,13 @@ mod fence;
 mod files;
 mod filter;
 mod gate;
-mod key;
-mod lease;
 mod lines;
 mod missing;
 mod nics;
 mod observers;
 mod panel;
 mod perform;
+mod poll_source;
 mod ports;
 mod processes;
 mod proxy;
@@ -48,15 +48,15 @@ use kodo_node::Node;
 use kodo_node::fact::Class;
 use kodo_node::io::{Halt, Input, Request, Token, Unserved};
 use kodo_node::status::Name;
-use kodo_processes::admin::Active;
+use kodo_processes::admin::ActiveConfiguration;
 use kodo_sys::netlink::Events;
 use kodo_sys::poll::{Interest, Poller, Ready};
 use kodo_sys::signal::{Signal, SignalFd};
 use kodo_sys::{AsFd, BorrowedFd, Result, clock};
 
 use self::gate::Gate;
-use self::key::Key;
 use self::lines::Lines;
+use self::poll_source::PollSource;
 
 use self::ports::Ports;
 
@@ -91,7 +91,7 @@ pub(crate) struct Parts {
     /// The steps of the boot that have failed.
     pub(crate) faults: Vec<kodo_api::Fault>,
     /// The cluster file and service files of the image.
-    pub(crate) active: Active,
+    pub(crate) active: ActiveConfiguration,
     /// The running file, for the reader of the next one. The error says why it cannot be replaced.
     pub(crate) running: core::result::Result<OwnedFd, String>,
 }
@@ -149,14 +149,15 @@ impl Pid1 {
         let poller = Poller::new()?;
         let timer = clock::Timer::new()?;
         let links = Events::links()?;
-        let watch =
-            |source: BorrowedFd<'_>, key: Key| poller.add(source, key.number(), Interest::Read);
-        watch(timer.as_fd(), Key::Timer)?;
-        watch(parts.signals.as_fd(), Key::Signals)?;
-        watch(links.as_fd(), Key::Links)?;
+        let watch = |source: BorrowedFd<'_>, key: PollSource| {
+            poller.add(source, key.number(), Interest::Read)
+        };
+        watch(timer.as_fd(), PollSource::Timer)?;
+        watch(parts.signals.as_fd(), PollSource::Signals)?;
+        watch(links.as_fd(), PollSource::Links)?;
         for process in Process::ALL {
             if let Some(channel) = parts.processes.channel(process) {
-                watch(channel.as_fd(), Key::Process(process))?;
+                watch(channel.as_fd(), PollSource::Process(process))?;
             }
         }
         let mut pid1 = Pid1 {
@@ -240,13 +241,15 @@ impl Pid1 {
         self.timer.arm(due)?;
         self.poller.wait(ready, None)?;
         for wake in ready.iter() {
-            match Key::from_number(wake.key) {
-                Some(Key::Timer) => self.timer.expired(),
-                Some(Key::Signals) => self.signal(),
-                Some(Key::Links) => self.link_changes(),
-                Some(Key::Process(process)) => self.process_event(process),
-                Some(Key::Port(port, socket)) => self.packet(port, socket),
-                Some(Key::Line(line)) => self.serial(line, wake.read || wake.gone, wake.write),
+            match PollSource::from_number(wake.key) {
+                Some(PollSource::Timer) => self.timer.expired(),
+                Some(PollSource::Signals) => self.signal(),
+                Some(PollSource::Links) => self.link_changes(),
+                Some(PollSource::Process(process)) => self.process_event(process),
+                Some(PollSource::Port(port, socket)) => self.packet(port, socket),
+                Some(PollSource::Line(line)) => {
+                    self.serial(line, wake.read || wake.gone, wake.write);
+                }
                 None => {}
             }
         }
@@ -282,7 +285,7 @@ impl Pid1 {
     }
 
     /// Lets a source wake the loop.
-    fn listen(&self, source: &impl AsFd, key: Key) -> Result<()> {
+    fn listen(&self, source: &impl AsFd, key: PollSource) -> Result<()> {
         self.poller.add(source, key.number(), Interest::Read)
     }
 

@@ -21,8 +21,8 @@ use kodo_sys::netlink::Messages;
 use kodo_sys::packet::PacketSocket;
 
 use super::Pid1;
-use super::key::Key;
 use super::nics::Nics;
+use super::poll_source::PollSource;
 
 /// Number of links whose state is remembered: NICs, bonds and VLANs, used or not.
 const LINKS: usize = 2 * (limits::NICS + limits::PORTS);
@@ -135,7 +135,7 @@ impl Pid1 {
     pub(super) fn port_socket(&mut self, port: Port, kind: Socket, socket: OwnedFd) {
         let socket = PacketSocket::from_fd(socket);
         if kind != Socket::Dhcp
-            && let Err(error) = self.listen(&socket, Key::Port(port, kind))
+            && let Err(error) = self.listen(&socket, PollSource::Port(port, kind))
         {
             return self.set_fault(Reason::Setup, "a packet socket", Some(&error.to_string()));
         }

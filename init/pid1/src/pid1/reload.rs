@@ -13,7 +13,7 @@ use kodo_node::fact::Class;
 use kodo_node::io::{Input, Request, Token};
 use kodo_node::status::Name;
 use kodo_processes::Process;
-use kodo_processes::admin::{Active, FileRead, FromNode};
+use kodo_processes::admin::{ActiveConfiguration, FileRead, FromNode};
 use kodo_processes::files::ToFiles;
 use kodo_processes::plan::Duties;
 use kodo_processes::reader::{FromReader, Part, Read, Source, ToReader};
@@ -33,7 +33,7 @@ const _: () = assert!(
 #[derive(Debug)]
 pub(super) struct Reload {
     /// Hashes of the active cluster file and service files.
-    pub(super) active: Active,
+    pub(super) active: ActiveConfiguration,
     /// The image's file and the running one, for the next reader. The error says why they cannot be
     /// replaced.
     image: Result<OwnedFd, String>,
@@ -45,7 +45,7 @@ pub(super) struct Reload {
     /// The update on the state partition, while it waits for the reader.
     stored: Option<(Slots, OwnedFd)>,
     /// The request that the reader works on.
-    reading: Option<Asked>,
+    reading: Option<UpdateOrigin>,
     /// The parts that the reader has sent so far.
     parts: Parts,
     /// The update that the node was asked to stage, until it answers or activates it at once.
@@ -56,7 +56,7 @@ pub(super) struct Reload {
 
 /// The origin of the update that is being read.
 #[derive(Debug)]
-pub(super) enum Asked {
+pub(super) enum UpdateOrigin {
     /// From an operator or another node.
     Question(Question),
     /// From this node's disk, which kept what this node ran before it booted. The tables of the
@@ -94,34 +94,34 @@ enum Step {
     Stage,
 }
 
-impl Asked {
+impl UpdateOrigin {
     /// By an operator. `stage`: the file is to be staged, not only compared.
-    pub(super) fn by_operator(token: Token, by: Name, stage: bool) -> Asked {
+    pub(super) fn by_operator(token: Token, by: Name, stage: bool) -> UpdateOrigin {
         let step = if stage { Step::Stage } else { Step::Compare };
-        Asked::Question(Question::new(token, by, false, step))
+        UpdateOrigin::Question(Question::new(token, by, false, step))
     }
 
     /// By an operator who will send the content of its files next.
-    pub(super) fn announced(token: Token, by: Name) -> Asked {
-        Asked::Question(Question::new(token, by, false, Step::Announce))
+    pub(super) fn announced(token: Token, by: Name) -> UpdateOrigin {
+        UpdateOrigin::Question(Question::new(token, by, false, Step::Announce))
     }
 
     /// An operator's request to compare the running configuration with that of an image which is
     /// about to be installed.
-    pub(super) fn of_image(token: Token, by: Name) -> Asked {
-        Asked::Question(Question::new(token, by, false, Step::CompareImage))
+    pub(super) fn of_image(token: Token, by: Name) -> UpdateOrigin {
+        UpdateOrigin::Question(Question::new(token, by, false, Step::CompareImage))
     }
 
     /// By another node, because this one missed the update.
-    pub(super) fn by_node(token: Token, by: Name) -> Asked {
-        Asked::Question(Question::new(token, by, true, Step::Stage))
+    pub(super) fn by_node(token: Token, by: Name) -> UpdateOrigin {
+        UpdateOrigin::Question(Question::new(token, by, true, Step::Stage))
     }
 }
 
 /// An update without the node's configuration.
 #[derive(Debug)]
 struct Staged {
-    active: Active,
+    active: ActiveConfiguration,
     duties: Duties,
     running: OwnedFd,
     parts: Parts,
@@ -140,7 +140,7 @@ struct Parts {
 pub(super) type Slots = [Vec<u8>; 2];
 
 impl Reload {
-    pub(super) fn new(active: Active, running: Result<OwnedFd, String>) -> Reload {
+    pub(super) fn new(active: ActiveConfiguration, running: Result<OwnedFd, String>) -> Reload {
         let image = running.as_ref().map_err(Clone::clone);
         let image = image.and_then(|image| image.try_clone().map_err(|error| error.to_string()));
         Reload {
@@ -166,7 +166,7 @@ impl Reload {
 
     /// Whether the update on the state partition is still to be read.
     pub(super) fn reads_disk(&self) -> bool {
-        self.stored.is_some() || matches!(self.reading, Some(Asked::Disk(_)))
+        self.stored.is_some() || matches!(self.reading, Some(UpdateOrigin::Disk(_)))
     }
 
     /// Whether an update is being read or staged.
@@ -180,21 +180,23 @@ impl Pid1 {
     pub(super) fn read_stored_update(&mut self, slots: Slots, sealed: OwnedFd) {
         match self.processes.runs(Process::Reader) || self.reload.is_busy() {
             true => self.reload.stored = Some((slots, sealed)),
-            false => self.read_update(Asked::Disk(slots), Some(sealed)),
+            false => self.read_update(UpdateOrigin::Disk(slots), Some(sealed)),
         }
     }
 
     /// Lets a reader read an update.
-    pub(super) fn read_update(&mut self, asked: Asked, sealed: Option<OwnedFd>) {
+    pub(super) fn read_update(&mut self, asked: UpdateOrigin, sealed: Option<OwnedFd>) {
         let source = match &asked {
-            Asked::Question(question) if question.step == Step::CompareImage => Source::Image,
-            Asked::Question(question) if !question.kept => Source::Operator,
+            UpdateOrigin::Question(question) if question.step == Step::CompareImage => {
+                Source::Image
+            }
+            UpdateOrigin::Question(question) if !question.kept => Source::Operator,
             // The stored update may revoke the keys of the image.
-            Asked::Question(question) if self.awaits_stored_update() => {
+            UpdateOrigin::Question(question) if self.awaits_stored_update() => {
                 return self.reply_file(question.token, Err(FileRefused::Busy));
             }
-            Asked::Question(_) => Source::Peer,
-            Asked::Disk(_) => Source::Disk,
+            UpdateOrigin::Question(_) => Source::Peer,
+            UpdateOrigin::Disk(_) => Source::Disk,
         };
         let begun = match sealed {
             _ if self.reload.is_busy() => Err(FileRefused::Busy),
@@ -241,7 +243,9 @@ impl Pid1 {
         };
         let (read, running) = match (answer, memory) {
             (FromReader::Read(read), Some(running)) => (*read, running),
-            (FromReader::Compared(hash, changes), _) if let Asked::Question(question) = &asked => {
+            (FromReader::Compared(hash, changes), _)
+                if let UpdateOrigin::Question(question) = &asked =>
+            {
                 let read = FileRead { hash, changes, ..FileRead::default() };
                 return self.reply_file(question.token, Ok(read));
             }
@@ -249,8 +253,8 @@ impl Pid1 {
             _ => return self.refuse(asked, FileRefused::Unread),
         };
         match asked {
-            Asked::Question(question) => self.offer(question, read, running),
-            Asked::Disk(slots) => {
+            UpdateOrigin::Question(question) => self.offer(question, read, running),
+            UpdateOrigin::Disk(slots) => {
                 let (config, mut staged) = self.staged(read, running);
                 staged.stored_on.clone_from(&self.reload.partition.device);
                 if let Err((_, staged)) = self.begin_with(&config, staged) {
@@ -286,7 +290,9 @@ impl Pid1 {
             let offered = plan.map(|plan| self.send_to_files(&ToFiles::Offer, Some(&plan)));
             self.send_partition();
             return match offered {
-                Some(Err(why)) => self.refuse(Asked::Question(question), FileRefused::Wrong(why)),
+                Some(Err(why)) => {
+                    self.refuse(UpdateOrigin::Question(question), FileRefused::Wrong(why));
+                }
                 _ => self.answer_file(&question, hash, false),
             };
         }
@@ -368,7 +374,7 @@ impl Pid1 {
     pub(super) fn reader_ended(&mut self, why: &str) {
         match self.reload.reading.take() {
             None => {}
-            Some(disk @ Asked::Disk(_)) => {
+            Some(disk @ UpdateOrigin::Disk(_)) => {
                 let why = format!("the reader process ended: {why}");
                 self.refuse(disk, FileRefused::Wrong(why));
             }
@@ -478,7 +484,7 @@ impl Pid1 {
     /// Activates the rest of an update, which needs no agreement between nodes.
     fn activate(&mut self, staged: Staged) {
         let reload = &mut self.reload;
-        let Active { file, number, files, roots, .. } = staged.active;
+        let ActiveConfiguration { file, number, files, roots, .. } = staged.active;
         reload.active.roots = roots;
         (reload.active.file, reload.active.number) = (file, number);
         // New digests are reported when the files are installed.
@@ -504,7 +510,7 @@ impl Pid1 {
 
     /// Logs why an update is not taken, and answers who asked. The tables of the state partition no
     /// longer wait for it.
-    fn refuse(&mut self, asked: Asked, refused: FileRefused) {
+    fn refuse(&mut self, asked: UpdateOrigin, refused: FileRefused) {
         let answer = kodo_api::Error::from(refused.clone());
         let mut lines = answer.error.lines();
         let mut why = lines.next().unwrap_or_default().to_owned();
@@ -513,12 +519,12 @@ impl Pid1 {
             why = format!("{why} {}", lines.next().unwrap_or_default().trim());
         }
         match asked {
-            Asked::Question(question) => {
+            UpdateOrigin::Question(question) => {
                 let text = format!("a cluster file of {} is refused: {why}", question.by);
                 self.note(&Class::WARN, &text);
                 self.reply_file(question.token, Err(refused));
             }
-            Asked::Disk(slots) => {
+            UpdateOrigin::Disk(slots) => {
                 let text = format!("the cluster file on the state partition is not used: {why}");
                 self.note(&Class::WARN, &text);
                 self.give(Input::StateFound([&slots[0], &slots[1]]));

@@ -17,7 +17,7 @@ use kodo_sys::seqpacket::{self, Channel};
 use kodo_sys::{AsFd as _, Result, clock};
 use serde::de::DeserializeOwned;
 
-use super::key::Key;
+use super::poll_source::PollSource;
 use super::processes::{self, Heard, Phase};
 use super::{Level, Pid1};
 
@@ -62,7 +62,7 @@ impl Pid1 {
         process: Process,
         (ours, theirs): (Channel, Channel),
     ) -> Result<()> {
-        self.listen(&ours, Key::Process(process))?;
+        self.listen(&ours, PollSource::Process(process))?;
         self.processes.send_with(Process::Svc, &ToSvc::Start(process), Some(theirs.as_fd()))?;
         self.processes.register(process, ours);
         self.after_start(process);
@@ -92,7 +92,7 @@ impl Pid1 {
     fn set_interest(&self, process: Process, interest: Interest) {
         if let Some(channel) = self.processes.channel(process) {
             // The channel was registered when it was made, so this does not fail.
-            let _ = self.poller.modify(channel, Key::Process(process).number(), interest);
+            let _ = self.poller.modify(channel, PollSource::Process(process).number(), interest);
         }
     }
 

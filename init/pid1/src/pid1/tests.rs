@@ -75,8 +75,8 @@ fn gathered(text: &str) -> (Bundle, Cluster) {
 }
 
 /// The active state of an image without service files.
-fn active(file: u64) -> relay::Active {
-    relay::Active { file, image: file, ..relay::Active::default() }
+fn active(file: u64) -> relay::ActiveConfiguration {
+    relay::ActiveConfiguration { file, image: file, ..relay::ActiveConfiguration::default() }
 }
 
 /// PID 1, and the other end of each of its channels.
@@ -152,7 +152,7 @@ impl Bench {
             pid1.poller.wait(&mut ready, Some(Duration::ZERO)).unwrap();
             let paused = pid1.processes.deadline() <= clock::boottime() + supervise::PAUSE;
             // A timer that has fired stays readable until the next turn.
-            let is_idle = ready.iter().all(|wake| wake.key == super::Key::Timer.number());
+            let is_idle = ready.iter().all(|wake| wake.key == super::PollSource::Timer.number());
             (is_idle && !paused).then_some(())
         });
     }

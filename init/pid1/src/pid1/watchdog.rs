@@ -15,7 +15,7 @@ use kodo_sys::clock;
 use kodo_sys::seqpacket::Channel;
 
 use super::Pid1;
-use super::key::Key;
+use super::poll_source::PollSource;
 
 /// Name that the kernel's software watchdog reports.
 const SOFTDOG: &str = "Software Watchdog";
@@ -78,7 +78,7 @@ impl Pid1 {
         }
         let device = if found.through_helper {
             // If this fails, no feeding is confirmed, and the watchdog does not count as armed.
-            let _ = self.listen(&descriptor, Key::Process(Process::Feeder));
+            let _ = self.listen(&descriptor, PollSource::Process(Process::Feeder));
             self.processes.register(Process::Feeder, Channel::from_fd(descriptor));
             None
         } else {

@@ -165,7 +165,7 @@ pub enum FromNode {
     Certificates(Vec<kodo_api::AcmeCertificate>),
     /// New active configuration of this node. The sealed update for other nodes comes with it, once
     /// there is one.
-    Active(Active),
+    Active(ActiveConfiguration),
     /// A new [`Balancing`] is attached, as memory.
     Balancing,
     /// A [`Setup`] is attached, as memory.
@@ -213,7 +213,7 @@ pub const JOURNAL: usize = 116 * 1024;
 
 /// The active configuration of a node: its cluster file, and the files that its services serve.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Active {
+pub struct ActiveConfiguration {
     /// Hash of the cluster file.
     pub file: u64,
     /// Hash of the configuration in the node's image: its cluster file and the services' files.
@@ -284,10 +284,10 @@ pub const FILE_TEXT: usize = 8 * 1024;
 
 const _: () = assert!(FILE_TEXT * 2 <= DATAGRAM, "an answer about a file is sent whole");
 
-impl From<Active> for kodo_api::Active {
-    fn from(active: Active) -> kodo_api::Active {
+impl From<ActiveConfiguration> for kodo_api::ActiveConfiguration {
+    fn from(active: ActiveConfiguration) -> kodo_api::ActiveConfiguration {
         let hashed = |(service, digest)| (service, kodo_api::hash(digest));
-        kodo_api::Active {
+        kodo_api::ActiveConfiguration {
             file: kodo_api::hash(active.file),
             image: kodo_api::hash(active.image),
             number: active.number,

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use serde::{Deserialize, Serialize};
 
-use crate::admin::Active;
+use crate::admin::ActiveConfiguration;
 use crate::plan::Plan;
 
 #[derive(Debug, Serialize, Deserialize)]
@@ -25,7 +25,7 @@ pub struct Boot {
     pub cluster: String,
     pub config: Box<kodo_node::Config>,
     pub plan: Plan,
-    pub active: Active,
+    pub active: ActiveConfiguration,
     /// The longest time from the last feeding to the reset that other nodes count on.
     pub watchdog: Duration,
     pub softdog: bool,

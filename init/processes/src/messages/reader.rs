@@ -2,7 +2,7 @@
 
 use serde::{Deserialize, Serialize};
 
-use crate::admin::Active;
+use crate::admin::ActiveConfiguration;
 use crate::plan::Duties;
 
 /// To the reader, one after the other, each with its data attached as memory.
@@ -14,7 +14,7 @@ pub enum ToReader {
     Running {
         node: String,
         /// The cluster file and the service files that are active here.
-        active: Active,
+        active: ActiveConfiguration,
     },
     /// The sealed update to read.
     Update(Source),
@@ -65,5 +65,5 @@ pub struct Read {
     /// Settings for helpers and children.
     pub duties: Duties,
     /// Hashes of the cluster file and service files, once they are active.
-    pub active: Active,
+    pub active: ActiveConfiguration,
 }

@@ -2,22 +2,22 @@
 
 pub(crate) mod balancer;
 pub(crate) mod bgp;
+mod block_devices;
 pub(crate) mod dev;
-pub(crate) mod disk;
 pub(crate) mod feeder;
 pub(crate) mod files;
 pub(crate) mod filter;
-mod index;
+mod module_index;
 pub(crate) mod net;
 pub(crate) mod proxy;
 pub(crate) mod slots;
-mod storage;
+pub(crate) mod state_partition;
 pub(crate) mod svc;
 mod tools;
 mod uevent;
 pub(crate) mod volume;
 
-pub(crate) use index::Index;
+pub(crate) use module_index::Index;
 
 use std::fs::{File, Permissions};
 use std::io::Write as _;

@@ -19,7 +19,7 @@ use kodo_sealed::slot::{SEALED_PART, Uploads};
 use kodo_sys::{Result, clock};
 
 use self::disk::{BootDisk, NAMES};
-use super::storage::{Change, Next, Storage, find};
+use super::block_devices::{Change, Next, Storage, find};
 use crate::Outcome;
 
 const SETTINGS: &str = "kodo-boot";

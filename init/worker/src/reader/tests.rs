@@ -77,7 +77,12 @@ fn node1(image: Running, running: Running) -> Known {
     let files = Digests::from([("docs".to_owned(), 1)]);
     Known {
         node: "node1".to_owned(),
-        active: Active { file, image: image.config.engine.file_hash, files, ..Active::default() },
+        active: ActiveConfiguration {
+            file,
+            image: image.config.engine.file_hash,
+            files,
+            ..ActiveConfiguration::default()
+        },
         image,
         running,
     }

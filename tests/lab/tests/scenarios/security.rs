@@ -1,4 +1,4 @@
-//! Tries on a pair without TLS what `docs/security.md` says that the LAN, tokens and the witness's
+//! Tries on a pair without TLS what `docs/reference/security-model.md` says that the LAN, tokens and the witness's
 //! key cannot do.
 
 use std::process::Command;

@@ -1,4 +1,4 @@
-//! Runs the commands of `docs/tutorial.md` in an empty directory, and compares their output.
+//! Runs the commands of `docs/start/tutorial.md` in an empty directory, and compares their output.
 //!
 //! In a `console` block, each line after `$ ` is a command for the shell, and the lines below it
 //! must appear in its output in that order. Numbers and spacing may differ, and `…` stands for any
@@ -10,7 +10,7 @@ use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::time::{Duration, Instant};
 
-const TUTORIAL: &str = include_str!("../../../../docs/tutorial.md");
+const TUTORIAL: &str = include_str!("../../../../docs/start/tutorial.md");
 /// The port of the tutorial's page. The test uses a free one instead.
 const PORT: &str = "8080";
 /// Time for the lab to build its image and to start. A checkout may compile first.

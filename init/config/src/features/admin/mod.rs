@@ -5,6 +5,7 @@ pub(crate) mod tls;
 
 use core::ops::Range;
 
+use kodo_config_derive::Documented;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -20,20 +21,44 @@ use crate::shared::value::{Hex256, Name, Text};
 const ADMIN_PORT: u16 = 5580;
 const EXAMPLE_TOKEN: &str = "kodo-example-token";
 
-/// `[admin]`
-#[derive(Debug, Deserialize)]
+/// Enables the [API](api.md) on each node's own LAN and management addresses. Without `[admin]` there is no
+/// API, and nodes cannot fetch configuration changes that they missed.
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// Its TCP port.
+    ///
+    /// Default: `5580`
+    ///
+    /// Change: image
     pub(crate) port: Option<Spanned<u16>>,
+    /// A file with the operators' tokens instead of `[[admin.token]]` tables, made by `kodo keygen --token
+    /// NAME FILE`.
     pub(crate) tokens_file: Option<Spanned<String>>,
+    /// `"required"`: [HTTPS only](../deploy/security.md#tls). `"both"`: HTTPS and HTTP, for the time in
+    /// which clients switch to HTTPS.
+    ///
+    /// Default: `"off"`, with a warning
     pub(crate) tls: Option<Text<kodo_settings::admin::TlsMode>>,
+    /// The directory with `NODE.pem` (chain and key) for each node, and `authority.crt`.
+    ///
+    /// Default: `"tls"`
     pub(crate) certificates: Option<Spanned<String>>,
 }
 
-/// `[[admin.token]]`
-#[derive(Debug, Deserialize)]
+/// Write one such table for each operator. `kodo keygen --token NAME` prints the table.
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct TokenTable {
+    /// Its owner, for the log.
     pub(crate) name: Text<Name>,
+    /// SHA-256 of the token, in hexadecimal digits.
     pub(crate) sha256: Text<Hex256>,
+    /// `"viewer"`: the token can read everything and change nothing.
+    ///
+    /// Default: `"operator"`
     pub(crate) role: Option<Text<kodo_settings::admin::TokenRole>>,
 }
 

@@ -40,7 +40,7 @@ impl Tls {
                 .because("`tls` is not set, so the API serves plain HTTP")
                 .help(
                     "run `kodo keygen --tls FILE`, and write `tls = \"required\"`; for a running \
-                     cluster see docs/security.md. `tls = \"off\"` accepts this",
+                     cluster see docs/deploy/security.md. `tls = \"off\"` accepts this",
                 );
         }
         Tls {

@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use kodo_config_derive::Documented;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -16,19 +17,54 @@ pub(crate) use kodo_settings::balancer::{Check, CheckKind};
 /// The longest host name (RFC 1035, 2.3.4), and the longest datagram of a check.
 const TEXT: usize = 253;
 
-/// The table as it is in the file.
-#[derive(Clone, Debug, Default, Deserialize)]
+/// The health check of real servers. `[balancer.server.probe]` and `[proxy.route.probe]` have the same
+/// keys.
+///
+/// Change: live
+#[derive(Clone, Debug, Default, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// `"tcp"`, `"http"`, `"https"`, `"udp"`, `"dns"`, or `"none"` for a server that always counts as up.
+    ///
+    /// Default: `"http"` if `path`, `status`, `body` or `host` is set; otherwise the balancer's protocol
     kind: Option<Text<Word>>,
+    /// The port to check, such as a TCP port of a UDP server.
+    ///
+    /// Default: the server's
     port: Option<Spanned<u16>>,
+    /// The URL path to request.
+    ///
+    /// Default: `"/"`
     path: Option<Spanned<String>>,
+    /// The only HTTP status that counts as healthy, or `"2xx"`.
+    ///
+    /// Default: any below 400
     status: Option<Spanned<Status>>,
+    /// A text that the page, or the UDP answer, must contain.
     body: Option<Spanned<String>>,
+    /// HTTP's `Host` and the TLS server name; for `"dns"`, the name to look up.
+    ///
+    /// Default: the server's address
     host: Option<Spanned<String>>,
+    /// For `"udp"`: a datagram that the server must answer. Without `send`, the check fails only if the
+    /// port is closed or the host is reported unreachable. A powered-off server can then stay in use for a
+    /// minute, or indefinitely if its router reports no errors. Also without `send`, a failed server must
+    /// pass at least 3 checks before it is used again.
     send: Option<Spanned<String>>,
+    /// The time between checks.
+    ///
+    /// Default: `"2s"`
     interval: Option<Text<Duration>>,
+    /// A check fails without a response in this time.
+    ///
+    /// Default: `"2s"`
     timeout: Option<Text<Duration>>,
+    /// A server is marked up after this many passed checks in a row.
+    ///
+    /// Default: `1`
     rise: Option<Spanned<u8>>,
+    /// A server is marked down after this many failed checks in a row.
+    ///
+    /// Default: `2`
     fall: Option<Spanned<u8>>,
 }
 

@@ -15,6 +15,7 @@ use core::ops::Range;
 use core::time::Duration;
 use std::collections::BTreeSet;
 
+use kodo_config_derive::Documented;
 use kodo_settings::balancer::Endpoint;
 use serde::Deserialize;
 use serde::de::{Deserializer, SeqAccess, Visitor};
@@ -32,9 +33,9 @@ use crate::shared::value::{Choice, Name, Parse, Text};
 pub(crate) use kodo_settings::balancer::{Balancer, Forward, Protocol, RealServer};
 
 /// Balancers of a cluster. The largest known site has 70.
-const BALANCERS: usize = 256;
+pub(crate) const BALANCERS: usize = 256;
 /// Server entries of all balancers.
-const SERVERS: usize = 2048;
+pub(crate) const SERVERS: usize = 2048;
 /// Ports of one balancer.
 const PORTS: usize = 16;
 /// Slots that the scheduler `sh` fills, one for each unit of weight.
@@ -42,25 +43,62 @@ const SH_SLOTS: u32 = 256;
 /// Control ports that the kernel's FTP helper takes.
 const FTP_PORTS: usize = 8;
 
-/// `[[balancer]]` as it is in the file.
-#[derive(Debug, Deserialize)]
+/// A [load balancer](../configure/balancer.md). The first balancer, the first list of ports, and a new FTP
+/// port need a new image.
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// Shown in the status and the log.
     pub(crate) name: Text<Name>,
+    /// The allowed client networks. Needs the [packet filter](../configure/filter.md).
+    ///
+    /// Default: anywhere
     pub(crate) from: spelling::Networks,
+    /// The name of a `[[vip]]`.
     vip: Text<Name>,
+    /// One of the VIP's addresses, without a prefix length. IPv4 and IPv6 need a balancer each.
+    ///
+    /// Default: the VIP's only address
     address: Option<Text<IpAddr>>,
+    /// A port, or a list of up to 16. A list becomes one IPVS service (by a firewall mark): a sticky client
+    /// gets the same server on all ports.
     port: Spanned<Ports>,
+    /// `"tcp"`, `"udp"`, or `"ftp"` for TCP with FTP's data connections, active and passive.
+    ///
+    /// Default: `"tcp"`
     protocol: Option<Text<Protocol>>,
+    /// `"nat"`, `"direct"` (direct routing) or `"tunnel"` (IP in IP).
+    ///
+    /// Default: `"nat"`
     forward: Option<Text<Forward>>,
+    /// ipvsadm's names: `rr`, `wrr`, `lc`, `wlc`, `lblc`, `lblcr`, `dh`, `sh`, `sed`, `nq`, `mh`, `fo`,
+    /// `ovf`, `twos`.
+    ///
+    /// Default: `"wlc"`
     schedule: Option<Text<Scheduler>>,
+    /// Persistence: how long a client keeps its server after its last connection.
+    ///
+    /// Default: off
     sticky: Option<Text<Duration>>,
+    /// The sorry server, used while no other server is available: an address, or the name of a
+    /// `[[service]]` that runs with the VIP.
+    ///
+    /// Default: none
     emergency: Option<Spanned<String>>,
 }
 
-/// `[[balancer.server]]`
-#[derive(Debug, Deserialize)]
+/// A real server of the preceding `[[balancer]]`.
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct ServerTable {
+    /// `"10.1.0.21"`, or with another port `"10.1.0.21:8080"`, `"[fd00::21]:8080"`. The server's port may
+    /// differ from the balancer's only with NAT and a single `port`.
     address: Text<Endpoint>,
+    /// 0 to 65535. With 0 the server keeps its connections and gets no new ones.
+    ///
+    /// Default: 1
     weight: Option<u16>,
 }
 

@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use kodo_config_derive::Documented;
 use serde::Deserialize;
 
 use crate::diagnostic::Sink;
@@ -14,11 +15,23 @@ pub(crate) use kodo_settings::balancer::Balancing;
 /// The kernel counts ticks in 31 bits.
 const LONGEST: Duration = Duration::from_secs(576 * 3600);
 
-/// `[balancing]` as it is in the file.
-#[derive(Debug, Deserialize)]
+/// How long an idle connection stays in the connection table of all balancers.
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// An established connection. Raise it for idle database, IMAP or SSH clients, which otherwise lose
+    /// their server.
+    ///
+    /// Default: `"15min"`
     tcp_timeout: Option<Text<Duration>>,
+    /// A connection that one side has closed.
+    ///
+    /// Default: `"2min"`
     tcp_fin_timeout: Option<Text<Duration>>,
+    /// A UDP flow. For DNS, a few seconds are enough; there is no one-packet scheduling.
+    ///
+    /// Default: `"5min"`
     udp_timeout: Option<Text<Duration>>,
 }
 

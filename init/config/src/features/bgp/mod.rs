@@ -9,6 +9,7 @@ use core::net::IpAddr;
 use core::ops::Range;
 use core::time::Duration;
 
+use kodo_config_derive::Documented;
 use kodo_settings::time::Show;
 use serde::Deserialize;
 use toml::Spanned;
@@ -32,21 +33,52 @@ const SLOWEST: Duration = Duration::from_secs(3);
 const HOLD_TIMES: core::ops::RangeInclusive<Duration> =
     Duration::from_secs(3)..=Duration::from_secs(240);
 
-#[derive(Debug, Deserialize)]
+/// Announces [routed VIPs](../configure/bgp.md).
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// The AS number of all nodes.
     asn: Spanned<u32>,
+    /// The interval between BFD (failure detection) packets, from 10 ms to 3 s. Three missed packets end a
+    /// session.
+    ///
+    /// Default: `"300ms"`
     bfd: Option<Text<Duration>>,
 }
 
-#[derive(Debug, Deserialize)]
+/// A BGP peer of the preceding `[[node]]`. Adding a node's first peer, or removing its last, needs a new
+/// image.
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct PeerTable {
+    /// A router's address. A node can have at most 8 peers. IPv6 VIPs need a peer with a global or unique
+    /// local IPv6 address, and an IPv6 `gateway`.
     peer: Text<IpAddr>,
+    /// The router's AS number.
     asn: Spanned<u32>,
+    /// One line with the key for TCP MD5.
+    ///
+    /// Default: none
     password_file: Option<Spanned<String>>,
+    /// `false` for a router without BFD, which notices a dead node only after the hold time.
+    ///
+    /// Default: `true`
     bfd: Option<bool>,
+    /// From 3 s to 240 s. Some routers demand 20 s or more.
+    ///
+    /// Default: `"9s"`
     hold_time: Option<Text<Duration>>,
+    /// GTSM (RFC 5082). The router must use it too. With GTSM, a router that runs FRR 8 expects multihop
+    /// BFD, so add `multihop = 1`.
+    ///
+    /// Default: `false`
     #[serde(default)]
     ttl_security: bool,
+    /// The maximum hops to a router outside the node's LANs.
+    ///
+    /// Default: a neighbour
     multihop: Option<Spanned<u8>>,
 }
 
@@ -209,7 +241,7 @@ impl Cluster {
 mod tests {
     use super::*;
 
-    const MANUAL: &str = include_str!("../../../../../docs/bgp.md");
+    const MANUAL: &str = include_str!("../../../../../docs/configure/bgp.md");
 
     /// The manual's pair, or its nodes with the active-active group.
     fn parse(is_shared: bool, old: &str, new: &str) -> Result<Cluster, String> {

@@ -19,6 +19,6 @@ pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
     }
     if !was.iter().filter(|rule| is.contains(rule)).eq(is.iter().filter(|rule| was.contains(rule)))
     {
-        list.push("filter", None, Some("another order of the rules".into()), takes);
+        list.push("filter", None, Some("the rules are reordered".into()), takes);
     }
 }

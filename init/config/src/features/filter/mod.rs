@@ -16,6 +16,7 @@ pub(crate) mod warnings;
 
 use core::ops::Range;
 
+use kodo_config_derive::Documented;
 use serde::{Deserialize, Serialize};
 use toml::Spanned;
 
@@ -37,23 +38,58 @@ const RULES: usize = 68 << 10;
 
 type List<T> = Option<Spanned<Vec<Text<T>>>>;
 
-#[derive(Debug, Deserialize)]
+/// Turns the [packet filter](../configure/filter.md) on. A cluster needs a new image when it first uses the
+/// filter or NAT, and when it stops using both.
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// The networks or addresses that may reach the API and its metrics.
+    ///
+    /// Default: anywhere
     admin_from: Networks,
+    /// The networks or addresses that may reach the SNMP agent.
+    ///
+    /// Default: anywhere
     snmp_from: Networks,
+    /// The largest TCP segment of forwarded and balanced connections: `"mtu"` to fit the MTU of the
+    /// incoming and the outgoing network port, or a size in bytes, such as `1360` for a tunnel.
+    ///
+    /// Default: off
     clamp_mss: Option<Text<Mss>>,
 }
 
-/// `[[filter.allow]]` or `[[filter.deny]]`.
-#[derive(Debug, Deserialize)]
+/// A rule of the [packet filter](../configure/filter.md). The first rule that matches decides.
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct RuleTable {
+    /// `true`: the rule applies to packets that the node routes, not to packets for the node itself, its
+    /// proxies or its balancers. The [network ports](../deploy/networks.md) need `forward = true` too.
+    ///
+    /// Default: `false`
     forward: Option<bool>,
+    /// Source networks or addresses. With NAT, use the inside host's address.
+    ///
+    /// Default: anywhere
     from: Networks,
+    /// Destination networks or addresses. With NAT, use the inside host's address and ports.
+    ///
+    /// Default: anywhere
     to: Networks,
+    /// The number of the LAN on which a packet arrives.
+    ///
+    /// Default: any
     from_lan: Option<Spanned<usize>>,
+    /// The number of the LAN on which a packet leaves.
+    ///
+    /// Default: any
     to_lan: Option<Spanned<usize>>,
+    /// TCP destination ports: `[22, "8000-8010"]`. A rule without `tcp`, `udp` and `protocols` matches all.
     tcp: List<Ports>,
+    /// UDP destination ports.
     udp: List<Ports>,
+    /// Whole IP protocols: `["esp", 47]`.
     protocols: List<IpProtocol>,
 }
 

@@ -3,6 +3,7 @@
 use core::fmt;
 use core::net::IpAddr;
 
+use kodo_config_derive::Documented;
 use kodo_settings::balancer::Endpoint;
 use serde::Deserialize;
 
@@ -17,16 +18,39 @@ use crate::shared::entry::Entry;
 use crate::shared::spelling::Networks;
 use crate::shared::value::{Name, Text};
 
-#[derive(Debug, Deserialize)]
+/// [Source NAT, port forwarding or one-to-one NAT](../configure/filter.md#nat).
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// The name of the outside VIP. All NAT VIPs must be in one group, which should also contain the VIP
+    /// that the inside hosts use as their gateway.
     vip: Text<Name>,
+    /// One of the VIP's addresses.
+    ///
+    /// Default: the VIP's first of that IP version
     address: Option<Text<IpAddr>>,
+    /// Without `to`: the inside hosts whose source address becomes the VIP. With `to`: the clients that may
+    /// connect.
+    ///
+    /// Default: with `to`, anywhere
     from: Networks,
+    /// Destinations for which source NAT does not apply.
+    ///
+    /// Default: none
     except: Networks,
+    /// The VIP's TCP ports that are forwarded.
     tcp: List<Ports>,
+    /// The VIP's UDP ports that are forwarded.
     udp: List<Ports>,
+    /// Whole IP protocols that are forwarded: `["esp", "gre"]`.
     protocols: List<IpProtocol>,
+    /// The host that gets the forwarded ports, optionally with a different port.
     to: Option<Text<Endpoint>>,
+    /// `true`: all packets for `address` go to the host in `to`, and that host's packets leave with
+    /// `address` as their source. Nothing else may use `address`.
+    ///
+    /// Default: `false`
     #[serde(default)]
     one_to_one: bool,
 }

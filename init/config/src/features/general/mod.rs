@@ -9,6 +9,7 @@ use core::net::IpAddr;
 use core::ops::Range;
 use core::time::Duration;
 
+use kodo_config_derive::Documented;
 use kodo_engine::Key;
 use kodo_engine::config::Quarantine;
 use serde::Deserialize;
@@ -26,32 +27,118 @@ use crate::shared::entry::Entry;
 use crate::shared::secrets::Loader;
 use crate::shared::value::{Choice, Hex256, Module, Name, Text};
 
-/// `[cluster]`
-#[derive(Debug, Deserialize)]
+/// Settings of the whole cluster.
+///
+/// Change: image
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// The cluster's name, shown in every web page and log line.
     pub(crate) name: Text<Name>,
+    /// The key that signs heartbeats: 64 hexadecimal digits. Anyone who can read the cluster file can read
+    /// this key.
+    ///
+    /// Change: live
     pub(crate) key: Option<Text<Hex256>>,
+    /// Instead of `key`: a file made by `kodo keygen`. Its second line may hold another accepted key, for a
+    /// [key rotation](../operate/key-rotation.md).
+    ///
+    /// Change: live
     pub(crate) key_file: Option<Spanned<String>>,
+    /// The defaults for [`[timing]`](#timing): `"steady"`, `"patient"`, `"prompt"`, `"instant"`,
+    /// `"default"`, `"lab"` or `"fast"`.
+    ///
+    /// Default: `"default"`
     pub(crate) profile: Option<Text<Profile>>,
+    /// `true`: operators may cause failures on purpose with `kodo drill`.
+    ///
+    /// Default: `false`
+    ///
+    /// Change: live
     pub(crate) drills: Option<Spanned<bool>>,
+    /// How [split brain](../deploy/split-brain.md) is prevented: `"ping"`, `"witness"`, `"quorum"`,
+    /// `"fence"`, `"accept"`.
     pub(crate) split_brain: Option<Text<SplitBrain>>,
+    /// Up to 8 addresses that answer on the clients' LAN, such as its gateway. A group leaves a node that
+    /// does not reach them.
     pub(crate) ping: Option<Spanned<Vec<Text<IpAddr>>>>,
+    /// [Time servers](../operate/daily.md#time), by address or name: `["192.168.0.1"]`.
+    ///
+    /// Change: live
     pub(crate) ntp: Option<Vec<Spanned<String>>>,
+    /// The addresses of name servers, for services, time servers and alerts.
     pub(crate) dns: Option<Vec<Text<IpAddr>>>,
+    /// The UDP port of heartbeats, on network ports with `heartbeat = "udp"`.
+    ///
+    /// Default: `5582`
     pub(crate) udp_port: Option<Spanned<u16>>,
+    /// The most ARP and NDP frames about VIPs that a node sends in a second, from 10 to 100000. Lower it
+    /// below the limit of a switch's ARP inspection.
+    ///
+    /// Default: `6400`
+    ///
+    /// Change: live
     pub(crate) announce_rate: Option<Spanned<u32>>,
+    /// Only in the transitional file that [`kodo resize`](../operate/resizing.md) writes.
+    ///
+    /// Default: none
+    ///
+    /// Change: live
     pub(crate) resizing: Option<Spanned<String>>,
+    /// With `"quorum"`, which half serves after an even split: `"none"`, or `"first"` for the half with the
+    /// first node.
+    ///
+    /// Default: `"none"`
     pub(crate) even_split: Option<Text<EvenSplit>>,
+    /// Not supported: `kodo check` refuses `true` and explains why.
+    ///
+    /// Default: `false`
     pub(crate) last_man_standing: Option<Spanned<bool>>,
+    /// A node that has crashed this many times in a row runs no groups:
+    /// [quarantine](../configure/placement.md#quarantine).
+    ///
+    /// Default: off
+    ///
+    /// Change: live
     pub(crate) quarantine_exits: Option<Spanned<u8>>,
+    /// The longest time between two crashes that count as consecutive.
+    ///
+    /// Default: `"10min"`
+    ///
+    /// Change: live
     pub(crate) quarantine_window: Option<Text<Duration>>,
+    /// Nodes act as PXE servers, and lease these addresses to machines that boot:
+    /// `"192.168.0.200-192.168.0.220"`. [Requirements](../deploy/network-boot.md#from-another-node).
+    ///
+    /// Default: off
     pub(crate) boot_range: Option<Text<BootRange>>,
+    /// `true`: the files for network boot contain no keys, and each machine [keeps the
+    /// keys](../deploy/network-boot.md#without-the-key). Cannot be combined with `[[node.fence]]`.
+    ///
+    /// Default: `false`
     pub(crate) enrolled: Option<Spanned<bool>>,
+    /// `"found"` includes non-free NIC firmware if the build host's apt sources enable `non-free-firmware`;
+    /// `"all"` always includes it. [Which NICs need it](../deploy/hardware.md#firmware).
+    ///
+    /// Default: `"found"`
     pub(crate) firmware: Option<Text<Firmware>>,
+    /// The [Debian release](../operate/packages.md#the-suite) of the image's packages, whatever the build
+    /// host runs: `"bookworm"` (12) or `"trixie"` (13).
+    ///
+    /// Default: `"bookworm"`
     pub(crate) suite: Option<Text<Suite>>,
+    /// The [serial console](../deploy/hardware.md#serial-console) of all nodes: `"ttyS0"` to `"ttyS3"`,
+    /// optionally with a rate: `"ttyS1,57600"`. The default rate is 115200.
+    ///
+    /// Default: `"ttyS0"`
     pub(crate) console: Option<Text<Console>>,
+    /// [Further kernel modules](../deploy/hardware.md#not-in-the-list) for the image, such as `["arcmsr"]`.
     pub(crate) modules: Option<Vec<Text<Module>>>,
+    /// [Parameters of the kernel and its modules](../deploy/hardware.md#quirks), up to 1,024 bytes:
+    /// `["ixgbe.allow_unsupported_sfp=1"]`.
     pub(crate) kernel_parameters: Option<Vec<Text<Parameter>>>,
+    /// [CPU microcode](../deploy/hardware.md#cpu-microcode) in the image: `"intel"`, `"amd"` or `"all"`.
+    ///
+    /// Default: `"none"`
     pub(crate) microcode: Option<Text<Microcode>>,
 }
 

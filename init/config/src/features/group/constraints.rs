@@ -5,6 +5,7 @@
 
 use core::ops::Range;
 
+use kodo_config_derive::Documented;
 use kodo_engine::config::Affinity;
 use kodo_engine::limits;
 use serde::Deserialize;
@@ -21,19 +22,31 @@ use crate::shared::entry::Entry;
 use crate::shared::lists::{Unique, too_many};
 use crate::shared::value::{Choice, Name, Text};
 
-/// `[[colocation]]`
-#[derive(Debug, Deserialize)]
+/// Keeps two groups [together or apart](../configure/placement.md).
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct ColocationTable {
+    /// The dependent group, which is placed according to `with`.
     pub(crate) group: Text<Name>,
+    /// The group whose node decides where `group` runs.
     pub(crate) with: Text<Name>,
+    /// `"must"`, `"never"`, or a number.
     pub(crate) score: Text<Affinity>,
 }
 
-/// `[[order]]`
-#[derive(Debug, Deserialize)]
+/// The [order](../configure/placement.md) in which two groups start and stop.
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct OrderTable {
+    /// The group that starts first and stops last.
     pub(crate) first: Text<Name>,
+    /// The group that starts second and stops first.
     pub(crate) then: Text<Name>,
+    /// `"should"`: the order applies only when both groups start or stop together.
+    ///
+    /// Default: `"must"`
     pub(crate) kind: Option<Text<OrderKind>>,
 }
 

@@ -1,5 +1,6 @@
 //! `[[location]]`: scores of single nodes for a group, beside its `prefer`.
 
+use kodo_config_derive::Documented;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -13,12 +14,18 @@ use crate::shared::entry::Entry;
 use crate::shared::lists::Unique;
 use crate::shared::value::{self, Name, Text};
 
-/// `[[location]]`
-#[derive(Debug, Deserialize)]
+/// Changes a group's [score](../configure/placement.md) on some nodes.
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// The group.
     pub(crate) group: Text<Name>,
+    /// The node.
     pub(crate) node: Option<Text<Name>>,
+    /// Instead of `node`: a list of nodes.
     pub(crate) nodes: Option<Spanned<Vec<Text<Name>>>>,
+    /// A number added to the group's score on these nodes, or `"never"`.
     pub(crate) score: Text<Worth>,
 }
 

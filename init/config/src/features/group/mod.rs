@@ -15,6 +15,7 @@ pub(crate) mod rules;
 use core::ops::Range;
 use core::time::Duration;
 
+use kodo_config_derive::Documented;
 use kodo_engine::config::{Failback, HealthRule, OnStopFailure};
 use kodo_engine::limits;
 use kodo_engine::operator::tag;
@@ -30,26 +31,90 @@ use crate::shared::lists::{Unique, too_many};
 use crate::shared::resources::Resources;
 use crate::shared::value::{Clones, Name, Text};
 
-/// `[[group]]`
-#[derive(Clone, Debug, Deserialize)]
+/// Services and addresses that move together: [where groups run](../configure/placement.md).
+///
+/// Change: live
+#[derive(Clone, Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// Its name.
+    ///
+    /// Change: restart
     pub(crate) name: Text<Name>,
+    /// `true`: the group holds data, and fails over only when the old node has stopped for certain.
+    ///
+    /// Default: `false`
+    ///
+    /// Change: restart
     pub(crate) guarded: Option<Spanned<bool>>,
+    /// Volumes, services and VIPs, started in this order and stopped in reverse.
+    ///
+    /// Change: restart; live for VIPs
     pub(crate) members: Spanned<Vec<Text<Name>>>,
+    /// The nodes that may run it, the best first.
+    ///
+    /// Default: all nodes, in the file's order
     pub(crate) prefer: Option<Spanned<Vec<Text<Name>>>>,
+    /// When not all groups can run, those with higher numbers run.
+    ///
+    /// Default: `0`
     pub(crate) priority: Option<Spanned<i16>>,
+    /// How much of a node's `capacity` it takes.
+    ///
+    /// Default: `0`
     pub(crate) weight: Option<Spanned<u16>>,
+    /// The group runs on this many nodes at once, or on `"all"`.
+    ///
+    /// Change: restart
     pub(crate) clones: Option<Text<Clones>>,
+    /// The name of a group with `clones`. The clone's instance on the node that runs this group is promoted
+    /// to primary.
+    ///
+    /// Change: restart
     pub(crate) promotes: Option<Text<Name>>,
+    /// How much higher another node's score must be for a failback. Not allowed with `failback = "manual"`.
+    ///
+    /// Default: `0`
     pub(crate) stickiness: Option<Spanned<i32>>,
+    /// Whether the group returns to a better node by itself: `"manual"` never, `"auto"` at once,
+    /// `"delayed"` after `failback_delay`.
+    ///
+    /// Default: `"manual"`
     pub(crate) failback: Option<Text<moves::FailbackRule>>,
+    /// With `failback = "delayed"`: how long the better node must have been healthy.
     pub(crate) failback_delay: Option<Text<Duration>>,
+    /// The group leaves a node after this many failures there.
+    ///
+    /// Default: `3`
     pub(crate) migration_threshold: Option<Spanned<u8>>,
+    /// After this long without a failure, the failure count is cleared.
+    ///
+    /// Default: `"10min"`
     pub(crate) failure_timeout: Option<Text<Duration>>,
+    /// Whether the group leaves [an unhealthy node](../configure/placement.md#node-health):
+    /// `"migrate-on-red"`, `"only-green"`.
+    ///
+    /// Default: `"none"`
     pub(crate) health: Option<Text<HealthRule>>,
+    /// `false`: a failed start is retried on the same node.
+    ///
+    /// Default: `true`
     pub(crate) start_failure_is_fatal: Option<Spanned<bool>>,
+    /// `false`: the group [keeps running](../configure/placement.md#a-gateway-with-a-proxy-or-a-service)
+    /// even if its proxies and hot standbys fail on every node.
+    ///
+    /// Default: `true`
+    ///
+    /// Change: restart
     pub(crate) requires_services: Option<Spanned<bool>>,
+    /// `true`: if the group is [banned](../configure/placement.md#bans) after failures and no node may run
+    /// it, the bans are lifted after a back-off. `false`: the bans stay.
+    ///
+    /// Default: `true`
     pub(crate) retry_when_down: Option<Spanned<bool>>,
+    /// If a member cannot be stopped, the node resets itself (self-fencing, without a BMC); with `"block"`
+    /// the group stays blocked until `kodo cleanup`.
+    ///
+    /// Default: `"fence"`
     pub(crate) on_stop_failure: Option<Text<OnStopFailure>>,
 }
 

@@ -1,5 +1,6 @@
 //! `[[mail]]`: an SMTP server that gets alerts.
 
+use kodo_config_derive::Documented;
 use kodo_settings::Secret;
 use kodo_settings::monitoring::{Mail, MailTls};
 use serde::Deserialize;
@@ -20,17 +21,45 @@ impl Choice for MailTls {
         &[("starttls", Self::StartTls), ("implicit", Self::Implicit), ("none", Self::None)];
 }
 
-#[derive(Debug, Deserialize)]
+/// An SMTP server through which the nodes send alerts by mail; see
+/// [monitoring](../operate/monitoring.md#mail).
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(super) struct Table {
+    /// The channel's name in events.
+    ///
+    /// Default: `mail-1`, ...
     name: Option<Text<Name>>,
+    /// An IP address, or a name if `[cluster]` has `dns`.
     host: Text<Host>,
+    /// The server's port.
+    ///
+    /// Default: `587`, `465` or `25`, by `tls`
     port: Option<Spanned<u16>>,
+    /// `"starttls"`, `"implicit"`, `"none"`. With `"starttls"`, no mail is sent to a server that does not
+    /// offer STARTTLS.
+    ///
+    /// Default: `"starttls"`
     tls: Option<Text<MailTls>>,
+    /// PEM certificates of the only authorities to trust.
+    ///
+    /// Default: public authorities
     ca_file: Option<Spanned<String>>,
+    /// The user for AUTH PLAIN or LOGIN. Requires TLS.
+    ///
+    /// Default: no login
     user: Option<Spanned<String>>,
+    /// That user's password.
     password_file: Option<Spanned<String>>,
+    /// The sender's address.
     from: Text<Address>,
+    /// A list of up to 16 addresses.
     to: Spanned<Vec<Text<Address>>>,
+    /// The time between two [messages from a healthy cluster](../operate/monitoring.md#a-dead-mans-switch),
+    /// from `"10s"`.
+    ///
+    /// Default: none
     all_well_interval: Option<Text<core::time::Duration>>,
 }
 

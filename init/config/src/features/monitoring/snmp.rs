@@ -1,5 +1,6 @@
 //! `[snmp]`: the agent, its SNMPv3 users, and the receivers of notifications.
 
+use kodo_config_derive::Documented;
 use kodo_settings::Secret;
 use kodo_settings::monitoring::{Authentication, Privacy, Snmp, SnmpUser, Trap, TrapSecurity};
 use serde::Deserialize;
@@ -41,32 +42,85 @@ pub(super) struct Tables {
     pub(super) traps: Vec<Entry<TrapTable>>,
 }
 
-#[derive(Debug, Deserialize)]
+/// The SNMP agent of each node; see [monitoring](../operate/monitoring.md#snmp). The agent listens only if
+/// you set `community_file` or add an `[[snmp.user]]`. SNMP, syslog, webhooks and mail require `[admin]`.
+/// You may have up to four each of `[[snmp.user]]`, `[[snmp.trap]]`, `[[syslog]]`, `[[webhook]]` and
+/// `[[mail]]`. A file that holds a secret, such as `community_file`, must contain a single line.
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(super) struct Table {
+    /// The UDP port, on the node's LAN and management addresses.
+    ///
+    /// Default: `161`
     port: Option<Spanned<u16>>,
+    /// The community that may read, up to 32 bytes.
+    ///
+    /// Default: no v1 and v2c
     community_file: Option<Spanned<String>>,
+    /// `sysContact`.
+    ///
+    /// Default: empty
     contact: Option<Spanned<String>>,
+    /// `sysLocation`.
+    ///
+    /// Default: empty
     location: Option<Spanned<String>>,
 }
 
-#[derive(Debug, Deserialize)]
+/// An SNMPv3 user. The user has read access, and can also be the sender of notifications.
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(super) struct UserTable {
+    /// The security name.
     name: Text<Name>,
+    /// `"sha256"`, `"sha512"`, `"sha1"`, `"md5"`.
+    ///
+    /// Default: `"sha256"`
     authentication: Option<Text<Authentication>>,
+    /// The authentication password, at least 8 bytes.
     password_file: Spanned<String>,
+    /// `"aes128"`, `"aes256"`, `"none"`. With a cipher, unencrypted requests are refused.
+    ///
+    /// Default: `"aes128"`
     privacy: Option<Text<Option<Privacy>>>,
+    /// The privacy password.
+    ///
+    /// Default: the same password
     privacy_password_file: Option<Spanned<String>>,
 }
 
-#[derive(Debug, Deserialize)]
+/// A host that receives SNMP notifications (traps or informs).
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(super) struct TrapTable {
+    /// The channel's name in events.
+    ///
+    /// Default: `trap-1`, ...
     name: Option<Text<Name>>,
+    /// An IP address, or a name if `[cluster]` has `dns`.
     host: Text<Host>,
+    /// The UDP port.
+    ///
+    /// Default: `162`
     port: Option<Spanned<u16>>,
+    /// `"3"`, `"2c"` or `"1"`.
+    ///
+    /// Default: `"3"` with `user`, else `"2c"`
     version: Option<Text<Version>>,
+    /// The community, for versions 1 and 2c.
     community_file: Option<Spanned<String>>,
+    /// The name of an `[[snmp.user]]`, for version 3.
     user: Option<Spanned<String>>,
+    /// Send informs, which are retried until they are acknowledged. `false` sends traps.
+    ///
+    /// Default: `true`, except for version 1
     inform: Option<Spanned<bool>>,
+    /// Also send the traps of LINUX-HA-MIB.
+    ///
+    /// Default: `true`
     linux_ha: Option<bool>,
 }
 

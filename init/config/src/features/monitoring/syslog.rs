@@ -1,5 +1,6 @@
 //! `[[syslog]]`: a server that gets every event, and the services' output.
 
+use kodo_config_derive::Documented;
 use kodo_settings::monitoring::{Syslog, SyslogTransport};
 use serde::Deserialize;
 use toml::Spanned;
@@ -10,14 +11,36 @@ use crate::shared::check::value;
 use crate::shared::entry::Entry;
 use crate::shared::value::{Choice, Name, Text};
 
-#[derive(Debug, Deserialize)]
+/// A syslog server to which the nodes send every event; see [monitoring](../operate/monitoring.md#syslog).
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(super) struct Table {
+    /// The channel's name in events.
+    ///
+    /// Default: `syslog-1`, ...
     name: Option<Text<Name>>,
+    /// An IP address, or a name if `[cluster]` has `dns`.
     host: Text<Host>,
+    /// The server's port.
+    ///
+    /// Default: `514`; `6514` with TLS
     port: Option<Spanned<u16>>,
+    /// `"udp"`, `"tcp"`, `"tls"`.
+    ///
+    /// Default: `"udp"`
     transport: Option<Text<Transport>>,
+    /// PEM certificates of the only authorities to trust.
+    ///
+    /// Default: public authorities
     ca_file: Option<Spanned<String>>,
+    /// `"daemon"`, `"user"`, `"local0"` to `"local7"`.
+    ///
+    /// Default: `"daemon"`
     facility: Option<Text<Facility>>,
+    /// Also send the services' output.
+    ///
+    /// Default: `true`
     output: Option<bool>,
 }
 

@@ -2,6 +2,7 @@
 //! only credential.
 
 use base64::Engine as _;
+use kodo_config_derive::Documented;
 use kodo_settings::Secret;
 use kodo_settings::monitoring::{Server, Webhook, WebhookFormat};
 use serde::Deserialize;
@@ -32,13 +33,35 @@ impl Choice for WebhookFormat {
     ];
 }
 
-#[derive(Debug, Deserialize)]
+/// A URL to which the nodes send alerts; see [monitoring](../operate/monitoring.md#webhooks).
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(super) struct Table {
+    /// The channel's name in events.
+    ///
+    /// Default: `webhook-1`, ...
     name: Option<Text<Name>>,
+    /// The `https://` or `http://` URL. Only its host and port are ever shown.
+    /// `https://USER:PASSWORD@HOST/` uses basic authentication.
     url_file: Spanned<String>,
+    /// A token for the header `Authorization: Bearer`. For PagerDuty, its integration key.
+    ///
+    /// Default: none
     token_file: Option<Spanned<String>>,
+    /// PEM certificates of the only authorities to trust.
+    ///
+    /// Default: public authorities
     ca_file: Option<Spanned<String>>,
+    /// `"json"`, `"slack"`, `"teams"`, `"discord"`, `"google-chat"`, `"pagerduty"`, `"alertmanager"`: see
+    /// [webhooks](../operate/monitoring.md#webhooks).
+    ///
+    /// Default: `"json"`
     format: Option<Text<WebhookFormat>>,
+    /// The time between two [messages from a healthy cluster](../operate/monitoring.md#a-dead-mans-switch),
+    /// from `"10s"`.
+    ///
+    /// Default: none
     all_well_interval: Option<Text<core::time::Duration>>,
 }
 

@@ -9,6 +9,7 @@ mod serial_number;
 use core::net::IpAddr;
 use core::ops::Range;
 
+use kodo_config_derive::Documented;
 use kodo_engine::limits;
 use kodo_node::limits as node;
 use kodo_settings::network::Cidr;
@@ -32,15 +33,35 @@ use crate::shared::value::{Name, Text};
 /// The most votes of one node. More would make no finer difference.
 const VOTES: u8 = 100;
 
-/// `[[node]]`
-#[derive(Debug, Deserialize)]
+/// Write one `[[node]]` table for each machine.
+///
+/// Change: image
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// Its name, and its host name.
     pub(crate) name: Text<Name>,
+    /// Its weight in a quorum.
+    ///
+    /// Default: `1`
     pub(crate) votes: Option<Spanned<u8>>,
+    /// `true`: the node counts towards quorum, but runs no groups.
+    ///
+    /// Default: `false`
     pub(crate) voter: Option<Spanned<bool>>,
+    /// The highest total `weight` of the groups that the node may run.
+    ///
+    /// Default: no limit
+    ///
+    /// Change: live
     pub(crate) capacity: Option<Spanned<u16>>,
+    /// The name of a partition that keeps operator settings and applied files [through a loss of all
+    /// power](../operate/configuration-changes.md#through-a-power-loss-of-all-nodes).
     pub(crate) state_partition: Option<Text<PartitionName>>,
+    /// The name of a partition on a shared disk that [carries
+    /// heartbeats](../configure/shared-disks.md#heartbeats-over-a-disk).
     pub(crate) heartbeat_partition: Option<Text<PartitionName>>,
+    /// The machine's serial number, as `dmidecode -s system-serial-number` prints it. A node that boots
+    /// from [`kodo.img`](../deploy/booting.md) identifies itself by this number or by a `mac`.
     pub(crate) serial_number: Option<Text<SerialNumber>>,
 }
 

@@ -5,6 +5,7 @@ use core::ops::Range;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use kodo_config_derive::Documented;
 use kodo_settings::Secret;
 use kodo_settings::acme::{Account, Authority, CERTIFICATES, PORT};
 use serde::Deserialize;
@@ -42,12 +43,30 @@ const CONTACTS: usize = 4;
 /// The port of HTTP-01 challenges (RFC 8555, 8.3).
 pub const CHALLENGES: u16 = 80;
 
-#[derive(Debug, Default, Deserialize)]
+/// The certificate authority for [ACME](../operate/certificates.md#certificates-by-acme).
+///
+/// Change: live
+#[derive(Debug, Default, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// The URL of the authority's directory. The nodes accept its terms of service.
+    ///
+    /// Default: Let's Encrypt
     directory: Option<Spanned<String>>,
+    /// PEM certificates of the only authorities to trust for that URL.
+    ///
+    /// Default: public authorities
     ca_file: Option<Spanned<String>>,
+    /// A list of mail addresses for the account.
+    ///
+    /// Default: none
     contact: Option<Vec<Text<Address>>>,
+    /// The key id of an external account binding, which ZeroSSL, Google, Sectigo and DigiCert require.
+    ///
+    /// Default: none
     eab_key_id: Option<Spanned<String>>,
+    /// A file with the HMAC key of the external account binding.
+    ///
+    /// Default: none
     eab_key_file: Option<Spanned<String>>,
 }
 

@@ -12,6 +12,7 @@ pub(crate) mod service;
 use core::net::IpAddr;
 use core::time::Duration;
 
+use kodo_config_derive::Documented;
 use kodo_settings::balancer::Protocol;
 use kodo_settings::network::Cidr;
 use serde::Deserialize;
@@ -29,7 +30,7 @@ use crate::shared::spelling;
 use crate::shared::value::{Choice, Name, Text};
 
 /// Proxies of a cluster.
-const PROXIES: usize = 64;
+pub(crate) const PROXIES: usize = 64;
 /// Routes of one proxy. The largest known file has 21.
 const ROUTES: usize = 256;
 /// Bytes of a header's value, a URL or a regular expression.
@@ -40,28 +41,91 @@ const LIST: usize = 48;
 /// The most threads of HAProxy without thread groups.
 const THREADS: u32 = 64;
 
-/// `[[proxy]]` as it is in the file.
-#[derive(Debug, Deserialize)]
+/// A listener of the [reverse proxy](../configure/proxy.md). A group's first proxy needs a new image.
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// Shown in the status.
     pub(crate) name: Text<Name>,
+    /// The allowed client networks. Needs the [packet filter](../configure/filter.md).
+    ///
+    /// Default: anywhere
     pub(crate) from: spelling::Networks,
+    /// The name of a `[[vip]]`.
     vip: Text<Name>,
+    /// One of the VIP's addresses, without a prefix length.
+    ///
+    /// Default: all
     address: Option<Text<IpAddr>>,
+    /// The TCP port to listen on.
+    ///
+    /// Default: 80, or 443 with TLS
     port: Option<Spanned<u16>>,
+    /// PEM files with chain and key, or directories with `fullchain.pem` and `privkey.pem`. The client's
+    /// SNI selects the certificate; the first is the default. This key turns on TLS 1.2 and later, and
+    /// HTTP/2.
+    ///
+    /// Default: none
     certificates: Option<Vec<Spanned<String>>>,
+    /// The allowed methods; others get status 501.
+    ///
+    /// Default: all
     methods: Option<Vec<Spanned<String>>>,
+    /// A size such as `"10M"`; larger requests get 413. If set, a body without `Content-Length` gets 411.
+    ///
+    /// Default: no limit
     max_body: Option<Text<Size>>,
+    /// The longest URL in bytes; longer ones get status 414.
+    ///
+    /// Default: no limit
     max_url: Option<u32>,
+    /// The limit of open client connections, up to 500,000; further clients wait. All proxies of a group
+    /// share one limit: the highest value that any of them sets.
+    ///
+    /// Default: [by memory](sizing.md)
     max_connections: Option<Spanned<u32>>,
+    /// The number of HAProxy threads, up to 64. If set, the threads may run on any processor. The highest
+    /// value among a group's proxies applies. With Debian 12, more than about 16 threads do not speed up
+    /// TLS.
+    ///
+    /// Default: one for each processor of the NIC's NUMA node
     threads: Option<Spanned<u32>>,
+    /// `true`: sends [a line for each request](../operate/monitoring.md#request-logs) or TCP connection to
+    /// the syslog servers.
+    ///
+    /// Default: `false`
     request_log: Option<bool>,
+    /// How long a client may be idle, or take to send its headers.
+    ///
+    /// Default: `"30s"`, for TCP `"1h"`
     client_timeout: Option<Text<Duration>>,
+    /// Names of request headers to remove.
     remove_headers: Option<Vec<Spanned<String>>>,
+    /// Request headers to set: `{ X-Site = "shop" }`.
     set_headers: Option<Headers>,
+    /// Response headers to set, in the same form as `set_headers`.
     set_response_headers: Option<Headers>,
+    /// Rewrites a server's `Location` header so that it points to this listener. Applies if the header
+    /// names a real server, or the requested host with `http://`.
+    ///
+    /// Default: `true`
     rewrite_location: Option<bool>,
+    /// `"http"` or `"tcp"`, which needs a `port`.
+    ///
+    /// Default: `"http"`
     protocol: Option<Text<Mode>>,
+    /// Networks whose connections must begin with a PROXY protocol header, such as `["10.1.0.0/24"]`. Other
+    /// clients may not send this header.
+    ///
+    /// Default: none
     accept_proxy: Option<Vec<Text<Cidr>>>,
+    /// Host names for a certificate that the cluster [orders and
+    /// renews](../operate/certificates.md#certificates-by-acme).
+    ///
+    /// Default: none
+    ///
+    /// Change: live; image for the first use
     acme: Option<Vec<Spanned<String>>>,
 }
 

@@ -3,6 +3,7 @@
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
 
+use kodo_config_derive::Documented;
 use kodo_settings::balancer::{CheckKind, Endpoint};
 use serde::Deserialize;
 use toml::Spanned;
@@ -21,22 +22,68 @@ use crate::shared::value::{Choice, Name, Text};
 /// HAProxy's highest weight.
 const WEIGHT: u16 = 256;
 
-/// `[[proxy.route]]` as it is in the file.
-#[derive(Debug, Deserialize)]
+/// A route of the preceding `[[proxy]]`. The first one whose conditions all match is used.
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// A whole host name, or a list of them.
+    ///
+    /// Default: any
     host: Option<Spanned<Hosts>>,
+    /// The beginning of the path.
+    ///
+    /// Default: any
     path: Option<Spanned<String>>,
+    /// A regular expression, searched in the path.
+    ///
+    /// Default: any
     path_regex: Option<Spanned<String>>,
+    /// A table of header names and regular expressions, which ignore letter case: `{ Host = "photos" }`.
+    ///
+    /// Default: any
     header_regex: Option<Headers>,
+    /// Instead of servers: `"https"` for the same URL with TLS, or a URL. A URL without a path keeps the
+    /// request's path and query.
     redirect: Option<Spanned<String>>,
+    /// The HTTP status of the redirect: 301, 302, 303, 307 or 308.
+    ///
+    /// Default: 302
     status: Option<Spanned<u16>>,
+    /// How long a server may take to answer.
+    ///
+    /// Default: `"60s"`, for TCP `"1h"`
     timeout: Option<Text<Duration>>,
+    /// `"wrr"` (round robin) or `"wlc"` (least connections), both by weight.
+    ///
+    /// Default: `"wrr"`
     schedule: Option<Text<Schedule>>,
+    /// Session affinity: how long a client keeps its server.
+    ///
+    /// Default: off
     sticky: Option<Text<Duration>>,
+    /// `"address"`, `"cookie NAME"`, `"header NAME"`, `"parameter NAME"` (of the query), `"path-parameter"`
+    /// (after `;`), `"login"` (basic authentication).
+    ///
+    /// Default: `"address"`
     sticky_by: Option<Spanned<String>>,
+    /// `"ADDRESS:PORT"` of a server that is used while all others are down. Its only health check is that
+    /// it accepts connections. Sticky clients do not stay on this server.
+    ///
+    /// Default: none
     emergency: Option<Text<Endpoint>>,
+    /// `"v1"` or `"v2"`: servers get the client's address by the PROXY protocol, and must expect it.
+    ///
+    /// Default: off
     send_proxy: Option<Text<ProxyVersion>>,
+    /// `true`: the health check sends the PROXY header even if it uses another `port` than the server.
+    ///
+    /// Default: `false`
     probe_send_proxy: Option<Spanned<bool>>,
+    /// In a TCP route with a backup server: [what happens to open
+    /// connections](../configure/proxy.md#databases).
+    ///
+    /// Default: `"disconnect"`
     failover: Option<Text<Failover>>,
 }
 
@@ -47,15 +94,32 @@ enum Hosts {
     List(Vec<String>),
 }
 
-/// `[[proxy.route.server]]`
-#[derive(Debug, Deserialize)]
+/// A server of the preceding route.
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct ServerTable {
+    /// `"ADDRESS:PORT"`.
     address: Option<Text<Endpoint>>,
+    /// Instead of `address`: a `[[service]]` of this cluster. Each node that may run the service becomes a
+    /// server.
     service: Option<Text<Name>>,
+    /// Its share of the clients, from 0 to 256.
+    ///
+    /// Default: 1
     weight: Option<Spanned<u16>>,
+    /// Connect with TLS, with the request's host name as SNI. Without `ca_file` and `tls_name`, the
+    /// server's certificate is not verified.
+    ///
+    /// Default: `false`
     tls: Option<bool>,
+    /// Used only while all regular servers and all earlier backup servers are down.
+    ///
+    /// Default: `false`
     backup: Option<bool>,
+    /// The authority of the server's certificate, as a PEM file.
     ca_file: Option<Spanned<String>>,
+    /// The host name that the server's certificate must have. It is also sent as SNI.
     tls_name: Option<Spanned<String>>,
 }
 

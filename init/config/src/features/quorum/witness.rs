@@ -3,6 +3,7 @@
 use core::net::IpAddr;
 use core::ops::Range;
 
+use kodo_config_derive::Documented;
 use kodo_engine::Key;
 use serde::Deserialize;
 use toml::Spanned;
@@ -15,12 +16,21 @@ use crate::shared::entry::Entry;
 use crate::shared::secrets::{self, FileKind, Loader};
 use crate::shared::value::{Hex256, Text};
 
-/// `[witness]`
-#[derive(Debug, Deserialize)]
+/// For `split_brain = "witness"`: [a witness](../deploy/witness.md).
+///
+/// Change: image
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// The host on which `kodo witness` runs.
     pub(crate) address: Text<IpAddr>,
+    /// Its UDP port.
+    ///
+    /// Default: `5581`
     pub(crate) port: Option<Spanned<u16>>,
+    /// The key that signs requests to the witness and its votes: 64 hexadecimal digits, not the cluster's
+    /// key.
     pub(crate) key: Option<Text<Hex256>>,
+    /// Instead of `key`: a file that contains it.
     pub(crate) key_file: Option<Spanned<String>>,
 }
 

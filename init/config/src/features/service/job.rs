@@ -5,6 +5,7 @@ use core::time::Duration;
 use chrono::DateTime;
 use croner::Cron;
 use croner::parser::{CronParser, Seconds, Year};
+use kodo_config_derive::Documented;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -22,11 +23,21 @@ const JOBS: usize = 32;
 const COMMAND_BYTES: usize = 1000;
 const DEFAULT_TIMEOUT_MS: u64 = 3_600_000;
 
-#[derive(Clone, Debug, Deserialize)]
+/// A [scheduled command](../configure/jobs.md#scheduled-jobs) of the preceding `[[service]]`, which may
+/// have 32.
+///
+/// Change: live
+#[derive(Clone, Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// Its name.
     name: Text<Name>,
+    /// The five fields of a crontab line, in UTC: `"30 2 * * *"`; or a name such as `"@hourly"`.
     schedule: Spanned<String>,
+    /// The program and its arguments: `["php", "cron.php"]`.
     command: Spanned<Vec<String>>,
+    /// After this time it gets SIGTERM, and 5 s later SIGKILL.
+    ///
+    /// Default: `"60min"`
     timeout: Option<Text<Duration>>,
 }
 

@@ -3,8 +3,7 @@
 //! A new setting that recipes can have as well goes into [`words`]: its field in `Table` and in
 //! `Words`, its check, and the line that joins both. A setting of services alone goes into
 //! [`Table`] here. Its checked value is a field of [`Service`] or [`root::Root`]. The cost of a
-//! change is a row in [`changes`], which does not compile without it. `docs/cluster-file.md` has a
-//! row for each setting.
+//! change is a row in [`changes`], which does not compile without it.
 
 pub(crate) mod bounds;
 mod changes;
@@ -22,6 +21,7 @@ pub(crate) mod words;
 use core::ops::Range;
 use core::time::Duration;
 
+use kodo_config_derive::Documented;
 use kodo_engine::config as engine;
 use kodo_node::limits;
 use kodo_resource::service::{ProbeConfig, ServiceConfig};
@@ -45,27 +45,106 @@ use crate::shared::secrets::Loader;
 use crate::shared::spelling;
 use crate::shared::value::{Choice, Name, Text};
 
-/// The settings that only a `[[service]]` has. Those that a recipe can have as well are in
-/// [`words::Table`].
-#[derive(Clone, Debug, Deserialize)]
+/// A [supervised program](../configure/services.md). The program comes from `recipe`, `whole_packages`,
+/// `debian`, `program` or `oci`: the service's *origin*. A service without an origin runs the built-in web
+/// server.
+///
+/// Change: deploy
+#[derive(Clone, Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// Its name.
+    ///
+    /// Change: image
     pub(crate) name: Text<Name>,
+    /// The networks that may reach the service's ports. Needs the [packet filter](../configure/filter.md).
+    ///
+    /// Default: anywhere
+    ///
+    /// Change: live
     pub(crate) from: spelling::Networks,
+    /// `"worker"`: a [program without a port](../configure/jobs.md#workers). `"builtin"`: the built-in web
+    /// server.
+    ///
+    /// Change: image
     kind: Option<Text<Kind>>,
+    /// Its TCP port, for clients and for its health check. Each service needs a different port.
+    ///
+    /// Default: `80`
     port: Option<Spanned<u16>>,
+    /// Further ports on which it listens.
+    ///
+    /// Change: live; deploy with `private`, or for the first port below 1024
     other_ports: Option<Vec<Spanned<u16>>>,
+    /// `true`: only services on the same node [reach its ports](security-model.md#ports), at 127.0.0.1.
+    ///
+    /// Default: `false`
     private: Option<Spanned<bool>>,
+    /// The most open files per process, up to 1,048,576.
+    ///
+    /// Default: [by memory](sizing.md)
     open_files: Option<Spanned<u64>>,
+    /// A ready-made service: `"php"`, `"python"`, `"apache"`, `"apache-tls"`, `"nginx"`, `"nginx-tls"`,
+    /// `"haproxy"`, `"unbound"`, `"ocf-apache"`, `"ocf-dummy"`, `"ocf-stateful"`, `"postgresql"`,
+    /// `"postgresql-volume"`, `"mariadb-volume"`, `"lsb"`, `"resource-d"`; or the path of your own recipe.
     recipe: Option<Spanned<String>>,
+    /// Your directory with the service's [code, pages or
+    /// configuration](../configure/services.md#its-files), or a file or directory for each of several
+    /// paths: `{ "/app" = "src", "/etc/app.ini" = "app.ini" }`.
+    ///
+    /// Change: deploy; image for the built-in web server. The content is live
     files: Option<Spanned<files::Files>>,
+    /// A [file of variables](../configure/applications.md#secrets), such as `"app.env"`. `environment`
+    /// takes precedence.
     environment_file: Option<Spanned<String>>,
+    /// `true`: new `files` [restart](../operate/deploys.md) the service.
+    ///
+    /// Default: `false`
     restart_for_files: Option<Spanned<bool>>,
+    /// `true`: its standard output goes to the syslog servers as a [request
+    /// log](../operate/monitoring.md#request-logs).
+    ///
+    /// Default: `false`
     request_log: Option<Spanned<bool>>,
+    /// `true`: its instances [have two roles](../configure/placement.md#services-with-two-roles), promoted
+    /// and unpromoted.
+    ///
+    /// Default: `false`
+    ///
+    /// Change: restart
     promotable: Option<Spanned<bool>>,
+    /// `"everywhere"`: a [hot standby](../configure/placement.md#hot-standby) that runs on all nodes, so a
+    /// failover starts nothing.
+    ///
+    /// Default: `"with-group"`
+    ///
+    /// Change: restart
     mode: Option<Text<Mode>>,
+    /// The start fails if the service is not ready by then. Time in which the node itself stalls does not
+    /// count.
+    ///
+    /// Default: `"10s"`; agents `"20s"`; with `whole_packages` or `persistent` `"2min"`; databases on a
+    /// volume `"3min"`
+    ///
+    /// Change: live
     start_timeout: Option<Text<Duration>>,
+    /// The time from the stop signal until the service is killed.
+    ///
+    /// Default: `"2s"`; with `whole_packages` or `persistent` `"10s"`; agents and databases on a volume
+    /// `"20s"`
+    ///
+    /// Change: live
     stop_timeout: Option<Text<Duration>>,
+    /// The first pause before a failed service is restarted on the same node; later pauses grow.
+    ///
+    /// Default: `"200ms"`
+    ///
+    /// Change: live
     backoff_min: Option<Text<Duration>>,
+    /// The longest pause before a restart.
+    ///
+    /// Default: `"30s"`
+    ///
+    /// Change: live
     backoff_max: Option<Text<Duration>>,
 }
 

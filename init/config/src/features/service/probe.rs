@@ -3,6 +3,7 @@
 use core::ops::Range;
 use core::time::Duration;
 
+use kodo_config_derive::Documented;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -17,19 +18,55 @@ use crate::shared::value::{Choice, Text};
 
 pub(crate) use kodo_settings::service::ProbeKind;
 
-/// `[service.probe]`, and `[probe]` of a recipe
-#[derive(Clone, Debug, Default, Deserialize)]
+/// The health check (probe) of the preceding `[[service]]`. An agent or script is checked by its own
+/// `monitor` or `status` action, so only the keys for times and counts apply to it. During a start, checks
+/// begin after `before_start`. Their interval grows from 50 ms to `interval`, as a sixteenth of the time
+/// that the start has taken.
+///
+/// Change: live
+#[derive(Clone, Debug, Default, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// `"https"` accepts any certificate; `"tcp"` opens a connection; `"dns"` sends a query by UDP;
+    /// `"exec"` runs a program beside the service.
+    ///
+    /// Default: `"http"`
     pub(crate) kind: Option<Text<ProbeWord>>,
+    /// The only HTTP status that counts as healthy.
+    ///
+    /// Default: any below 400
     pub(crate) status: Option<Spanned<u16>>,
+    /// A text that the response must contain.
     pub(crate) body: Option<Spanned<String>>,
+    /// The URL path to request.
+    ///
+    /// Default: `"/"`
     pub(crate) path: Option<Spanned<String>>,
+    /// The `Host` header, or for `"dns"` a name that must resolve. Alone, it means `kind = "dns"`.
+    ///
+    /// Default: `"localhost"`; for `"dns"` any answer counts
     pub(crate) host: Option<Spanned<String>>,
+    /// For `"exec"`: the program and its arguments; exit status 0 means healthy.
     pub(crate) command: Option<Spanned<Vec<Spanned<String>>>>,
+    /// The time between checks.
+    ///
+    /// Default: `"1s"`; agents `"10s"`
     pub(crate) interval: Option<Text<Duration>>,
+    /// A check fails without a response in this time.
+    ///
+    /// Default: `"1s"`; agents `"20s"`
     pub(crate) timeout: Option<Text<Duration>>,
+    /// Successful checks in a row after which the service is ready.
+    ///
+    /// Default: `1`
     pub(crate) rise: Option<Spanned<u8>>,
+    /// Failed checks in a row after which the service has failed.
+    ///
+    /// Default: `2`; agents `1`
     pub(crate) fall: Option<Spanned<u8>>,
+    /// How long a service that [may be busy](sizing.md#busy-or-failed) may show no activity before it
+    /// counts as failed. With `"0s"`, every failed check counts.
+    ///
+    /// Default: `"2min"`
     pub(crate) busy_timeout: Option<Text<Duration>>,
 }
 

@@ -3,6 +3,7 @@
 use core::ops::Range;
 use std::collections::BTreeMap;
 
+use kodo_config_derive::Documented;
 use kodo_settings::service::Signal;
 use serde::Deserialize;
 use toml::Spanned;
@@ -16,39 +17,122 @@ use crate::shared::size::Size;
 use crate::shared::table::fields;
 use crate::shared::value::{Choice, Parse, Text};
 
-/// The settings that a `[[service]]` and a recipe share. A recipe's setting applies if the service
-/// does not have it.
-#[derive(Clone, Debug, Default, Deserialize)]
+/// The settings that a `[[service]]` and a recipe share. A recipe's setting applies if the service does not
+/// have it.
+///
+/// Change: deploy
+#[derive(Clone, Debug, Default, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// The path of your own program.
     pub(crate) program: Option<Spanned<String>>,
+    /// Debian packages that are reduced to the program, its libraries and `keep`: `["lighttpd"]`.
     pub(crate) debian: Option<Spanned<Vec<Text<Package>>>>,
+    /// Debian packages that are [kept whole](service-environment.md#the-root-file-system), with their
+    /// dependencies: `["php-gd"]`.
     pub(crate) whole_packages: Option<Spanned<Vec<Text<Package>>>>,
+    /// A container image: a file that `docker save`, `podman save` or `skopeo copy` wrote.
     pub(crate) oci: Option<Spanned<String>>,
+    /// Files of the `debian` packages to keep besides the program and its libraries; `*` is a wildcard.
     pub(crate) keep: Option<Spanned<Vec<Text<Pattern>>>>,
+    /// Symbolic links to create in its root file system: `{ "/usr/bin/awk" = "/usr/bin/mawk" }`.
     pub(crate) links: Option<Spanned<BTreeMap<String, Spanned<String>>>>,
+    /// An OCF resource agent: `"heartbeat:apache"`.
     pub(crate) ocf: Option<Text<AgentName>>,
+    /// An init script: `"mini-httpd"` for `/etc/init.d/mini-httpd`.
     pub(crate) lsb: Option<Text<InitScript>>,
+    /// A resource script of Heartbeat, in `/etc/ha.d/resource.d`.
     pub(crate) resource_d: Option<Text<ResourceScript>>,
+    /// An agent's parameters, as a table `[service.parameters]`.
     pub(crate) parameters: Option<Spanned<BTreeMap<String, Spanned<String>>>>,
+    /// Where the `files` directory appears in the service's root file system.
+    ///
+    /// Default: from the recipe
     pub(crate) files_at: Option<Text<Place>>,
+    /// The directory that the service publishes; a private key below it is refused. The recipe `php` serves
+    /// this directory.
+    ///
+    /// Default: from the recipe
     pub(crate) document_root: Option<Text<Place>>,
+    /// An absolute path in its root file system.
+    ///
+    /// Default: the `program`, or the container image's command
     pub(crate) command: Option<Text<Place>>,
+    /// The command's arguments, or a resource script's parameters.
     pub(crate) arguments: Option<Spanned<Vec<Spanned<String>>>>,
+    /// Appended to `arguments` to make the program test its files and exit, such as `["-t"]`. [`kodo
+    /// image`](configuration-test.md) and `kodo apply` run this test; `[]` turns it off.
+    ///
+    /// Default: from the recipe
+    ///
+    /// Change: live
     pub(crate) check_arguments: Option<Spanned<Vec<Spanned<String>>>>,
+    /// Variables: `{ TZ = "Europe/Berlin" }`.
     pub(crate) environment: Option<Spanned<BTreeMap<String, Spanned<String>>>>,
+    /// Its working directory.
+    ///
+    /// Default: `"/"`
     pub(crate) directory: Option<Text<Place>>,
+    /// Directories that it may write to. They are in memory, and start empty.
     pub(crate) writable: Option<Spanned<Vec<Text<Place>>>>,
+    /// The size limit of each of them.
+    ///
+    /// Default: `"16M"`
     pub(crate) writable_size: Option<Text<Size>>,
+    /// Directories that are [kept on the volume](../configure/applications.md#data): `{ "/var/lib/wiki" =
+    /// "/data/wiki" }`.
     pub(crate) persistent: Option<Spanned<BTreeMap<String, Spanned<String>>>>,
+    /// The user that it runs as, by name or number; never root.
+    ///
+    /// Default: a dedicated user
+    ///
+    /// Change: image
     pub(crate) user: Option<Text<User>>,
+    /// A profile in the format of podman and Docker, or `"none"`.
+    ///
+    /// Default: kodo's list
+    ///
+    /// Change: deploy; image for a profile
     pub(crate) seccomp: Option<Spanned<String>>,
+    /// The limit for all its processes together, `writable` included. A service that exceeds it is killed
+    /// and restarted.
+    ///
+    /// Default: no limit
+    ///
+    /// Change: live
     pub(crate) memory: Option<Text<Size>>,
+    /// The most processes and threads that it may have, for every 32 processors of the node.
+    ///
+    /// Default: `512`
+    ///
+    /// Change: live
     pub(crate) pids: Option<Spanned<u32>>,
+    /// Percent of one processor.
+    ///
+    /// Default: no limit
+    ///
+    /// Change: live
     pub(crate) cpu: Option<Spanned<u32>>,
+    /// The signal that stops it.
+    ///
+    /// Default: `"SIGTERM"`
+    ///
+    /// Change: live
     pub(crate) stop_signal: Option<Text<Signal>>,
+    /// The signal that makes it reload its files: sent by `kodo reload GROUP`, and when `kodo apply` brings
+    /// new `files`.
+    ///
+    /// Default: from the recipe
+    ///
+    /// Change: live
     pub(crate) reload_signal: Option<Text<Signal>>,
+    /// `"notify"`: the service reports readiness with sd_notify.
+    ///
+    /// Default: `"probe"`
     pub(crate) ready: Option<Text<Ready>>,
+    /// A program that runs in the service's root file system before each start. If it fails, the start
+    /// fails.
     pub(crate) before_start: Option<Spanned<Vec<Spanned<String>>>>,
+    /// A program that runs in the service's root file system before the stop signal is sent.
     pub(crate) before_stop: Option<Spanned<Vec<Spanned<String>>>>,
 }
 

@@ -6,6 +6,7 @@ pub(crate) mod watchdog;
 use core::ops::Range;
 use core::time::Duration;
 
+use kodo_config_derive::Documented;
 use kodo_engine::limits::BEATS_PER_DEADTIME;
 use kodo_engine::timing::{
     ANSWER, RHO_PERCENT, largest_lease, spare_beats, survived_stall, wait_bound,
@@ -30,15 +31,44 @@ const LINKWAIT: Duration = Duration::from_secs(10);
 /// A peer that was powered on together with this node may take this much longer to boot.
 const INITDEAD_MIN: Duration = Duration::from_secs(10);
 
-/// `[timing]`
-#[derive(Debug, Default, Deserialize)]
+/// Overrides single times of the [profile](../configure/cluster-file.md#timing-profiles). `kodo explain
+/// timing` prints all of them.
+///
+/// Change: image
+#[derive(Debug, Default, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// The interval between heartbeats on each path.
+    ///
+    /// Default: by profile
     pub(crate) keepalive: Option<Text<Duration>>,
+    /// The time without heartbeats after which a warning is logged. By default half of `deadtime`; with
+    /// `"prompt"`, at least 1.5 times `keepalive`. If a node's pings go unanswered, its groups move after
+    /// `warntime` plus four times `deadtime`.
+    ///
+    /// Default: by profile
     pub(crate) warntime: Option<Text<Duration>>,
+    /// The time without heartbeats after which a node is declared dead. It must exceed twice `keepalive`.
+    ///
+    /// Default: by profile
     pub(crate) deadtime: Option<Text<Duration>>,
+    /// How long a node that has booted and has carrier waits for the other nodes before it decides without
+    /// them. The default is at least twice `deadtime`. With `split_brain = "accept"` or `"fence"` the
+    /// default is 32s, because a switch port may block for 30s.
+    ///
+    /// Default: `"10s"`
     pub(crate) initdead: Option<Text<Duration>>,
+    /// The longest that a booting node waits for carrier and for its state partition.
+    ///
+    /// Default: `"10s"`
     pub(crate) linkwait: Option<Text<Duration>>,
+    /// A node releases its groups when its heartbeats go unacknowledged for this long. The default is the
+    /// longest lease that `deadtime` and `release` allow.
+    ///
+    /// Default: by profile
     pub(crate) lease: Option<Text<Duration>>,
+    /// The time allowed for releasing the groups.
+    ///
+    /// Default: by profile
     pub(crate) release: Option<Text<Duration>>,
 }
 

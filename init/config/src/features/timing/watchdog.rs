@@ -3,6 +3,7 @@
 use core::ops::Range;
 use core::time::Duration;
 
+use kodo_config_derive::Documented;
 use kodo_settings::time::Show;
 use serde::Deserialize;
 use toml::Spanned;
@@ -15,11 +16,23 @@ use crate::shared::check::take;
 use crate::shared::entry::Entry;
 use crate::shared::value::{Module, Text};
 
-/// `[watchdog]`
-#[derive(Debug, Default, Deserialize)]
+/// Resets a node that hangs.
+///
+/// Change: image
+#[derive(Debug, Default, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// How long a node may hang before the watchdog resets it, in whole seconds. Some hardware takes
+    /// longer: `kodo status` shows the real time.
+    ///
+    /// Default: `"2s"`, in profile `"lab"` `"5s"`
     pub(crate) timeout: Option<Text<Duration>>,
+    /// `true`: a node without watchdog hardware uses the kernel's own timer.
+    ///
+    /// Default: `false`
     pub(crate) softdog: Option<Spanned<bool>>,
+    /// [The watchdog's kernel module](../deploy/hardware.md#watchdogs), such as `"ipmi_watchdog"`.
+    ///
+    /// Default: the first that finds a device
     pub(crate) driver: Option<Text<Module>>,
 }
 

@@ -7,6 +7,7 @@ use core::ops::Range;
 use core::time::Duration;
 use std::collections::BTreeMap;
 
+use kodo_config_derive::Documented;
 use kodo_engine::config as engine;
 use kodo_netstack::limits::{GONE_TIME, PROBE_TIME, PROBES};
 use kodo_node::limits;
@@ -73,15 +74,44 @@ const COMMUNITIES: usize = 16;
 /// So many addresses need no more time than one.
 const FEW: usize = 8;
 
-/// `[[vip]]` as it is in the file.
-#[derive(Debug, Deserialize)]
+/// A virtual IP (VIP, floating address). The node that runs its group answers for it. Each VIP is on one
+/// LAN.
+///
+/// Change: live
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// Its name.
+    ///
+    /// Change: restart
     name: Text<Name>,
+    /// An address that no machine uses: `"192.168.0.33/24"`. Or a list of up to 256 addresses, with ranges:
+    /// `["192.168.0.33/24", "192.168.0.96-192.168.0.159/24"]`.
+    ///
+    /// Change: live; restart if it moves to another VIP
     address: Spanned<OneOrList<Parsed<AddressRange>, AddressRange>>,
+    /// The number of the VIP's LAN, from 1. Needed if the addresses are outside the nodes' networks.
+    ///
+    /// Default: the LAN whose network contains the addresses
+    ///
+    /// Change: restart
     lan: Option<Spanned<u8>>,
+    /// `true`: the VIP is announced [by BGP](../configure/bgp.md). Its addresses must be /32 or /128, and
+    /// outside the LANs' networks; `lan` is 1 by default.
+    ///
+    /// Default: `false`
+    ///
+    /// Change: restart
     #[serde(default)]
     routed: bool,
+    /// For a routed VIP, up to 16: `"65000:100"`, large ones such as `"4200000000:1:2"`, `"no-export"`,
+    /// `"no-advertise"` or `"blackhole"`.
+    ///
+    /// Default: none
     communities: Option<Vec<Text<Community>>>,
+    /// The addresses of the BGP peers to which a routed VIP is announced. Each node that may run the VIP
+    /// needs at least one of these peers.
+    ///
+    /// Default: all
     peers: Option<Spanned<Vec<Text<core::net::IpAddr>>>>,
 }
 

@@ -13,6 +13,7 @@ use core::ops::{Range, RangeInclusive};
 use core::time::Duration;
 use std::collections::BTreeSet;
 
+use kodo_config_derive::Documented;
 use kodo_engine::config as engine;
 use kodo_node::config::Target;
 use kodo_node::io::VolumeId;
@@ -60,18 +61,47 @@ const STARTS: RangeInclusive<Duration> = Duration::from_secs(20)..=Duration::fro
 const STOP: Duration = Duration::from_secs(20);
 const STOPS: RangeInclusive<Duration> = Duration::from_secs(15)..=Duration::from_secs(60);
 
-/// `[[volume]]` as it is in the file.
-#[derive(Debug, Deserialize)]
+/// A partition that is [mirrored between two nodes](../configure/volumes.md). A group may have one volume,
+/// which must come before the services in `members`. Unless the volume is `shared`, exactly two nodes may
+/// run that group. `split_brain` must be `"witness"`, `"quorum"` or `"fence"`.
+///
+/// Change: image
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// Its name.
     name: Text<Name>,
+    /// The name of its partition, as `sgdisk -c` gives it; the same on both nodes.
     partition: Text<PartitionName>,
+    /// `"ext4"` or `"xfs"`.
+    ///
+    /// Default: `"ext4"`
     file_system: Option<Text<FileSystem>>,
+    /// The directory where the services of its group see it: `"/data"`.
     mount: Text<Place>,
+    /// Up to 16 directories in which [every write survives a power
+    /// loss](../configure/volumes.md#what-survives-a-power-loss): `["/data/uploads"]`.
     durable: Option<Vec<Text<Place>>>,
+    /// The days between comparisons of the two replicas, up to 365, or `"never"`.
+    ///
+    /// Default: `30`
     compare: Option<Text<Compare>>,
+    /// `false`: it is never [mirrored over the LAN](security-model.md#unprotected-traffic), not even while
+    /// the crossover is down.
+    ///
+    /// Default: `true`
     lan_fallback: Option<bool>,
+    /// The partition is on a [disk that the nodes share](../configure/shared-disks.md), and is not
+    /// mirrored.
+    ///
+    /// Default: `false`
     shared: Option<Spanned<bool>>,
+    /// Time for the check of the file system and the mount, from `"20s"` to an hour.
+    ///
+    /// Default: `"60s"`
     start_timeout: Option<Text<Duration>>,
+    /// Time for the unmount, from `"15s"` to `"60s"`; if the unmount takes longer, the node resets itself.
+    ///
+    /// Default: `"20s"`
     stop_timeout: Option<Text<Duration>>,
 }
 

@@ -1,6 +1,7 @@
 //! `[[sync]]`: a directory in memory, which the other nodes of its group copy from the one that runs
 //! the group.
 
+use kodo_config_derive::Documented;
 use serde::Deserialize;
 
 use super::{START, STOP, directory, enter};
@@ -18,11 +19,19 @@ const SIZE: u64 = 64 << 20;
 /// A new holder must be able to copy all of it within the time for a start.
 const SIZES: core::ops::RangeInclusive<u64> = 1 << 20..=2 << 30;
 
-/// `[[sync]]` as it is in the file.
-#[derive(Debug, Deserialize)]
+/// A directory in memory that is [copied to the other nodes](../configure/sync.md) of its group. It counts
+/// towards the limits on volumes, and is listed in the group's `members` like a volume.
+///
+/// Change: image
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// Its name.
     name: Text<Name>,
+    /// The directory where the services of its group see it.
     mount: Text<Place>,
+    /// The maximum total size of its files, from `"1M"` to `"2G"`.
+    ///
+    /// Default: `"64M"`
     size: Option<Text<Size>>,
 }
 

@@ -34,7 +34,7 @@ use self::checkup::Checkup;
 use self::devices::Device;
 use self::watchdog::Search;
 use super::children;
-use super::index::{Index, Kind};
+use super::module_index::{Index, Kind};
 use super::uevent::Uevent;
 use crate::enrolled;
 

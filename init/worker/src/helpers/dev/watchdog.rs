@@ -16,7 +16,7 @@ use kodo_sys::watchdog::Watchdog;
 use kodo_sys::{AsFd as _, Result, clock, seqpacket};
 
 use super::countdown;
-use crate::helpers::index::Index;
+use crate::helpers::module_index::Index;
 
 /// Interval of the search while nothing is found.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);

@@ -4,9 +4,9 @@
 //! update; of outside input, this process only opens messages that are sealed with an update's key.
 //! Nothing else waits for it. After a restart it adopts the files, and undoes a trial.
 
-mod keeper;
 mod offer;
 mod partition;
+mod persistence;
 pub(crate) mod plan;
 mod room;
 mod root;
@@ -38,8 +38,8 @@ use kodo_sys::disk::Disk;
 use kodo_sys::seqpacket::Channel;
 use kodo_sys::{Result, clock};
 
-use self::keeper::Keeper;
 use self::offer::Offer;
+use self::persistence::Persistence;
 use self::site::Site;
 use self::store::Store;
 use self::update::Update;
@@ -104,7 +104,7 @@ struct Helper {
     host: Host,
     events: SyncSender<Event>,
     store: Store,
-    keeper: Keeper,
+    persistence: Persistence,
     /// By the names of their roots' directories.
     sites: BTreeMap<String, Site>,
     offer: Option<Offer>,
@@ -114,11 +114,11 @@ struct Helper {
     applied: Applied,
     /// The device of the state partition.
     partition: Option<String>,
-    /// Whether the active update is on that partition, or was given to the keeper.
+    /// Whether the active update is on that partition, or was given to the persistence.
     written: bool,
-    /// Whether the keeper is reading the partition.
+    /// Whether the persistence is reading the partition.
     loading: bool,
-    /// When the keeper's next answer is overdue, if it reads or writes.
+    /// When the persistence's next answer is overdue, if it reads or writes.
     disk_due_at: Duration,
     /// Bytes that were loaded or stored for the active update, and when that was last reported.
     progress: u64,
@@ -131,7 +131,7 @@ struct Helper {
 }
 
 fn serve(pid1: Link, host: Host) -> Result<()> {
-    // The limit holds the keeper back, so that it does not read the whole partition into memory.
+    // The limit holds the persistence back, so that it does not read the whole partition into memory.
     let (events, queue) = mpsc::sync_channel(2);
     let mut requests = Link::new(Channel::from_fd(pid1.as_fd().try_clone_to_owned()?));
     let forward = events.clone();
@@ -143,7 +143,7 @@ fn serve(pid1: Link, host: Host) -> Result<()> {
     })?;
     let store = Store::new(host.work.join("store"))?;
     let mut helper = Helper {
-        keeper: Keeper::start(store.directory().to_owned(), host.open, events.clone())?,
+        persistence: Persistence::start(store.directory().to_owned(), host.open, events.clone())?,
         sites: Site::all_saved(&host.work),
         pid1,
         host,
@@ -210,7 +210,7 @@ impl Helper {
                 }
             }
             Event::Writing(number, _) | Event::Kept(number, _)
-                if !self.keeper.is_latest(number) =>
+                if !self.persistence.is_latest(number) =>
             {
                 self.disk_answered(0);
             }
@@ -241,7 +241,7 @@ impl Helper {
                 {
                     self.roll_back(&offer.update.plan.services);
                 }
-                self.keeper.cancel();
+                self.persistence.cancel();
                 (self.serial, self.progress) = (serial, 0);
                 self.applied = Applied { install: Install::Working, ..Applied::default() };
                 self.written = stored_on.is_some();
@@ -255,7 +255,7 @@ impl Helper {
             }
             ToFiles::Partition(device) if device == self.partition => {}
             ToFiles::Partition(device) => {
-                self.keeper.cancel();
+                self.persistence.cancel();
                 (self.partition, self.written) = (device, false);
                 self.set_storage(Storage::None);
             }

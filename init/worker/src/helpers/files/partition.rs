@@ -1,4 +1,4 @@
-//! The helper's use of the state partition: when the keeper reads and writes, and what the status
+//! The helper's use of the state partition: when the persistence reads and writes, and what the status
 //! says about it. A disk that hangs is reported, and the files may then come from another node.
 
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::helpers::files::plan::{Delivery, Plan};
 impl Helper {
     /// Has the files of the update that was found on this device read.
     pub(super) fn load(&mut self, device: String, plan: &Arc<Plan>) {
-        self.keeper.load(self.host.devices.join(&device), plan);
+        self.persistence.load(self.host.devices.join(&device), plan);
         (self.partition, self.loading) = (Some(device), true);
         self.disk_answered(0);
         if plan.services.iter().any(|service| {
@@ -53,7 +53,7 @@ impl Helper {
         if self.applied.install == Install::Missing || plan.sealed.is_empty() {
             return;
         }
-        self.keeper.keep(self.host.devices.join(device), plan, active.to_store());
+        self.persistence.keep(self.host.devices.join(device), plan, active.to_store());
         self.written = true;
         self.set_storage(Storage::Writing);
         self.disk_answered(0);

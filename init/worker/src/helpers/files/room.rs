@@ -9,8 +9,8 @@ use kodo_sys::beneath::Beneath;
 use kodo_sys::disk::PAGE;
 
 use super::update::Update;
-use super::{Helper, keeper};
-use crate::helpers::disk::record;
+use super::{Helper, persistence};
+use crate::helpers::state_partition::record;
 
 /// Bytes of memory that new files must leave to the services and the node. On a small node it is
 /// half of the available memory.
@@ -32,7 +32,7 @@ impl Helper {
         let sectors = fs::read_to_string(self.host.blocks.join(device).join("size"))?;
         let sectors: u64 = sectors.trim().parse().map_err(Error::other)?;
         let [needed, room] = [
-            keeper::pages(&update.plan, &update.to_store()),
+            persistence::pages(&update.plan, &update.to_store()),
             record::capacity(sectors * 512).into(),
         ]
         .map(|pages| pages * (PAGE as u64 >> 10));

@@ -14,7 +14,7 @@ use kodo_sys::seqpacket;
 
 use super::plan::Delivery;
 use super::*;
-use crate::helpers::disk::record::{Record, tests::partition};
+use crate::helpers::state_partition::record::{Record, tests::partition};
 
 const WEB: ServiceId = ServiceId(0);
 

@@ -114,7 +114,7 @@ fn connect(client: &Namespace, server: &Namespace, to: &str) -> [TcpStream; 2] {
 #[test]
 fn nftables_accepts_the_rules() {
     let Some([node]) = namespaces::several() else { return };
-    let blocks = include_str!("../../../../../docs/filter.md").split("```toml\n").skip(1);
+    let blocks = include_str!("../../../../../docs/configure/filter.md").split("```toml\n").skip(1);
     let more = "[[filter.allow]]\nfrom = ['::/0', '10.0.0.0/8', '10.1.1.1']\nudp = [53, '50-60']\nprotocols = ['esp']\n\
         [[balancer]]\nname = 'files'\nvip = 'outside'\naddress = '192.168.0.33'\nport = 21\nprotocol = 'ftp'\nfrom = '198.51.100.0/24'\n\
         server = [{ address = '10.1.0.21' }]\n";

@@ -8,7 +8,7 @@ use kodo_processes::files::DISK_TIMEOUT;
 use kodo_sys::Result;
 use kodo_sys::disk::Disk;
 
-use crate::helpers::disk::area::CERTIFICATES;
+use crate::helpers::state_partition::area::CERTIFICATES;
 
 #[derive(Debug, Default)]
 pub(super) struct Store {

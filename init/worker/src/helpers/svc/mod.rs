@@ -7,6 +7,7 @@
 //! output. The node decides about restarts, timeouts and their order. PID 1 itself never forks
 //! after boot, because a fork may wait for memory.
 
+mod agent_channel;
 mod certificates;
 mod cgroup;
 pub(crate) mod check;
@@ -20,7 +21,6 @@ mod requests;
 mod room;
 mod runs;
 mod service;
-mod talk;
 
 use std::os::fd::OwnedFd;
 use std::sync::mpsc::Sender;
@@ -39,13 +39,13 @@ use kodo_sys::ready::Listener;
 use kodo_sys::signal::{Signal, SignalFd};
 use kodo_sys::{AsFd, Result};
 
+use self::agent_channel::Closed;
 use self::cgroup::Tree;
 use self::child::OwnChild;
 use self::examiner::{Subject, Task};
 use self::observers::Observers;
 use self::room::Rooms;
 use self::service::{EXIT, Purpose, Service};
-use self::talk::Closed;
 use super::exit;
 
 const SIGKILL: i32 = 9;
@@ -144,7 +144,7 @@ impl Helper {
                     key if key >= KEY_RUN => self.run_event(key - KEY_RUN)?,
                     key if key >= KEY_REQUESTS => self.read_requests(index(key - KEY_REQUESTS))?,
                     key if key >= KEY_READY => self.ready(index(key - KEY_READY))?,
-                    key if key >= KEY_TALK => self.talk(index(key - KEY_TALK))?,
+                    key if key >= KEY_TALK => self.handle_agent_message(index(key - KEY_TALK))?,
                     key if key >= KEY_OUTPUT => self.output(index(key - KEY_OUTPUT))?,
                     key => self.emptied(index(key - KEY_GROUP))?,
                 }
@@ -348,13 +348,13 @@ impl Helper {
                     let output = service.output.pipe.as_ref().map(AsFd::as_fd);
                     let requests = service.setup.request_log.and(service.requests.pipe.as_ref());
                     let main = service.main.as_ref().map(|main| main.pidfd.as_fd());
-                    let talk = service.talk.as_ref().map(AsFd::as_fd);
+                    let agent_channel = service.agent_channel.as_ref().map(AsFd::as_fd);
                     let awaited = service.awaited.as_ref().map(|(_, says)| says.as_fd());
                     for (descriptor, key) in [
                         (output, KEY_OUTPUT + id),
                         (requests.map(AsFd::as_fd), KEY_REQUESTS + id),
                         (main, KEY_ENDED),
-                        (talk, KEY_TALK + id),
+                        (agent_channel, KEY_TALK + id),
                         (awaited, KEY_READY + id),
                     ] {
                         if let Some(descriptor) = descriptor {
@@ -523,12 +523,12 @@ impl Helper {
     }
 
     /// Handles a message from the process that runs a service's agent, or its closed channel.
-    fn talk(&mut self, position: usize) -> Result<()> {
+    fn handle_agent_message(&mut self, position: usize) -> Result<()> {
         let service = self.services.get_mut(position);
-        let Some(talk) = service.and_then(|service| service.talk.as_mut()) else {
+        let Some(agent_channel) = service.and_then(|service| service.agent_channel.as_mut()) else {
             return Ok(());
         };
-        match talk.hear() {
+        match agent_channel.receive() {
             Ok(Some(heard)) => self.pid1.send(&heard),
             Ok(None) => Ok(()),
             Err(Closed) => self.hang_up_talk(position),
@@ -537,11 +537,11 @@ impl Helper {
 
     /// Closes the channel to the process that runs a service's agent.
     fn hang_up_talk(&mut self, position: usize) -> Result<()> {
-        let Some(mut talk) = self.services[position].talk.take() else {
+        let Some(mut agent_channel) = self.services[position].agent_channel.take() else {
             return Ok(());
         };
-        self.poller.remove(&talk)?;
-        match talk.waiting() {
+        self.poller.remove(&agent_channel)?;
+        match agent_channel.waiting() {
             Some(token) => self.done(token, Err(ActError::Absent)),
             None => Ok(()),
         }

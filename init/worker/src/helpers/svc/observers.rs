@@ -57,7 +57,7 @@ impl Observers {
         let mut whole = format!("{service} says: {line}");
         whole.truncate(whole.floor_char_boundary(LOG_TEXT));
         if let Some(console) = &mut self.console
-            && self.shown.entry(service.to_owned()).or_default().allows(at, CONSOLE_BURST)
+            && self.shown.entry(service.to_owned()).or_default().take_token(at, CONSOLE_BURST)
         {
             let text = whole.as_str().try_into().unwrap_or_default();
             let line = LogLine { seq: 0, at, level: Level::Info, text, fact: Fact::default() };

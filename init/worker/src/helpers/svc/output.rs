@@ -28,7 +28,7 @@ pub(super) struct Rate {
 }
 
 impl Rate {
-    pub(super) fn allows(&mut self, now: Duration, burst: u32) -> bool {
+    pub(super) fn take_token(&mut self, now: Duration, burst: u32) -> bool {
         let is_allowed = self.full_at + REFILL <= now + REFILL * burst;
         if is_allowed {
             self.full_at = self.full_at.max(now) + REFILL;
@@ -86,7 +86,7 @@ impl Output {
         if text.is_empty() {
             return None;
         }
-        let passing = match (self.rate.allows(now, BURST), self.dropped) {
+        let passing = match (self.rate.take_token(now, BURST), self.dropped) {
             (false, _) => None,
             (true, 0) => Some(text.clone()),
             (true, dropped) => Some(format!("{text} ({dropped} earlier lines dropped)")),

@@ -1,6 +1,6 @@
 //! One service: a cgroup and its main process.
 //!
-//! A service with an OCF agent is controlled over a channel ([`Talk`]). A service with hooks for
+//! A service with an OCF agent is controlled over a channel ([`AgentChannel`]). A service with hooks for
 //! its role has a socket pair in each run: its own end and the hooks' end are descriptor
 //! [`CHANNEL`] in both. Programs that do not know it need not use it.
 //!
@@ -26,10 +26,10 @@ use kodo_sys::root::{Home, Root};
 use kodo_sys::seqpacket::{self, Channel};
 use kodo_sys::threads::{self, Doing};
 
+use super::agent_channel::AgentChannel;
 use super::cgroup::{Cgroup, Tree, read_number};
 use super::output::Output;
 use super::requests::RequestLog;
-use super::talk::Talk;
 use crate::helpers::volume::MOUNTED;
 
 const EAGAIN: i32 = 11;
@@ -59,7 +59,7 @@ pub(super) struct Service {
     /// The hooks' end of their channel to the main process, if that has a role.
     roles: Option<Channel>,
     /// Channel to the main process, if it runs an agent.
-    pub(super) talk: Option<Talk>,
+    pub(super) agent_channel: Option<AgentChannel>,
     /// The start that is answered when the main process reports that it is ready.
     pub(super) awaited: Option<(Token, Listener)>,
     /// Output of programs that run beside the main process.
@@ -133,7 +133,7 @@ impl Service {
             requests: RequestLog::default(),
             presence: Presence::Absent,
             roles: None,
-            talk: None,
+            agent_channel: None,
             awaited: None,
             words: None,
             companions: Vec::new(),
@@ -208,7 +208,9 @@ impl Service {
         self.main = Some(child);
         self.output.open(reader);
         match ours {
-            Some(channel) if self.setup.agent => self.talk = Some(Talk::new(channel)),
+            Some(channel) if self.setup.agent => {
+                self.agent_channel = Some(AgentChannel::new(channel));
+            }
             ours => self.roles = ours,
         }
         Ok(true)
@@ -314,8 +316,8 @@ impl Service {
         token: Token,
         promoted: Option<Reason>,
     ) -> std::result::Result<Option<BorrowedFd<'_>>, ActError> {
-        if let Some(talk) = &mut self.talk {
-            return talk.send_role(token, promoted.is_some()).map(|()| None);
+        if let Some(agent_channel) = &mut self.agent_channel {
+            return agent_channel.send_role(token, promoted.is_some()).map(|()| None);
         }
         let is_role_hook = |purpose: Purpose| matches!(purpose, Purpose::Role(..));
         if self.companions.iter().any(|(purpose, _)| is_role_hook(*purpose)) {
@@ -332,8 +334,8 @@ impl Service {
         &mut self,
         token: Token,
     ) -> std::result::Result<Option<BorrowedFd<'_>>, ProbeError> {
-        if let Some(talk) = &mut self.talk {
-            return talk.probe(token).map(|()| None);
+        if let Some(agent_channel) = &mut self.agent_channel {
+            return agent_channel.probe(token).map(|()| None);
         }
         let checks = |purpose: Purpose| matches!(purpose, Purpose::Probe(_));
         let old = self.companions.iter().position(|(purpose, _)| checks(*purpose));
@@ -419,8 +421,8 @@ impl Service {
     /// `before_stop` program has to run first, starts it and returns the descriptor that signals
     /// its end.
     pub(super) fn terminate(&mut self) -> Result<Option<BorrowedFd<'_>>> {
-        if let Some(talk) = &mut self.talk {
-            return talk.stop().map(|()| None);
+        if let Some(agent_channel) = &mut self.agent_channel {
+            return agent_channel.stop().map(|()| None);
         }
         let stops = |(purpose, _): &(Purpose, _)| *purpose == Purpose::BeforeStop;
         if self.companions.iter().any(stops) {

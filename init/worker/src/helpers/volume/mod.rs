@@ -40,7 +40,7 @@ pub(crate) use self::archive::child::run as archive_child;
 use self::mirror::Mirror;
 pub(crate) use self::mirror::question::{KERNEL, ask};
 pub(crate) use self::synced::child as sync_child;
-use super::storage::{Next, Storage};
+use super::block_devices::{Next, Storage};
 use kodo_channel::DATAGRAM;
 use kodo_channel::Link;
 use kodo_processes::volume::{FromVolume, Secrets, StoreSetup, ToVolume, VolumeSetup};

@@ -6,9 +6,9 @@ use std::time::Duration;
 
 use super::Outcome;
 use super::tools::{feed, run};
+pub(super) use crate::helpers::block_devices::Partition;
+use crate::helpers::block_devices::find;
 use crate::helpers::children;
-pub(super) use crate::helpers::storage::Partition;
-use crate::helpers::storage::find;
 
 /// Time for a partition to appear before its absence is reported.
 pub(super) const APPEARS: Duration = Duration::from_secs(20);

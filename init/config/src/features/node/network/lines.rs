@@ -29,7 +29,7 @@ fn serial_budget(groups: usize) -> usize {
 }
 
 /// The most groups whose heartbeat fits on a line.
-const MOST_GROUPS: usize = 32;
+pub(crate) const MOST_GROUPS: usize = 32;
 
 const _: () = assert!(codec::floor(MOST_GROUPS, ECHOES) + GOSSIP <= limits::FRAME, "they fit");
 

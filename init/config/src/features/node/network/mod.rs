@@ -2,7 +2,7 @@
 //! them.
 
 pub(crate) mod consistency;
-mod lines;
+pub(crate) mod lines;
 pub(crate) mod link;
 pub(crate) mod nic;
 pub(crate) mod paths;

@@ -3,6 +3,7 @@
 use core::net::IpAddr;
 use core::ops::{Range, RangeInclusive};
 
+use kodo_config_derive::Documented;
 use kodo_node::limits as node;
 use kodo_settings::network::{Cidr, LinkSettings, Mac, NicId, PciAddress};
 use serde::Deserialize;
@@ -22,29 +23,86 @@ const VLANS: RangeInclusive<u16> = 1..=4094;
 const MTUS: RangeInclusive<u16> = kodo_netstack::limits::MTU..=9216;
 const RINGS: RangeInclusive<u16> = 64..=32_768;
 
-/// `[[node.nic]]`
-#[derive(Debug, Deserialize)]
+/// A network port of the preceding `[[node]]`: a NIC, a bond, or a VLAN on either. Exactly one of `mac`,
+/// `pci`, `order` and `bond` identifies it. Ports on the same NIC or bond repeat that key, and differ in
+/// `vlan`. Each node's first `"lan"` port is on LAN 1, its second on LAN 2, and so on.
+///
+/// Change: image
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// `"lan"` for clients, addresses and operators, `"crossover"` for a cable between nodes; heartbeats
+    /// use both. `"management"` for operators and BMCs only.
     pub(crate) role: Text<NicRole>,
+    /// Its MAC address.
     pub(crate) mac: Option<Text<Mac>>,
+    /// Its PCI address: `"0000:03:00.0"`.
     pub(crate) pci: Option<Text<PciAddress>>,
+    /// 1 for the first NIC that the kernel finds, 2 for the second; only for labs, because a new NIC or
+    /// kernel may change the order.
     pub(crate) order: Option<Spanned<u8>>,
+    /// The MAC or PCI addresses of two or more NICs that work as one link. The bond has the MAC address of
+    /// its first NIC.
     pub(crate) bond: Option<Spanned<Vec<Text<NicId>>>>,
+    /// `"active-backup"` or `"802.3ad"` (LACP).
+    ///
+    /// Default: `"active-backup"`
     pub(crate) bond_mode: Option<Text<BondMode>>,
+    /// Its VLAN id, from 1 to 4094.
+    ///
+    /// Default: untagged
     pub(crate) vlan: Option<Spanned<u16>>,
+    /// The largest packet in bytes, from 1300 to 9216.
+    ///
+    /// Default: `1500`
     pub(crate) mtu: Option<Spanned<u16>>,
+    /// The number of entries in each receive ring, from 64 to 32768. If several VLANs share a NIC, the
+    /// largest of their values applies. A size that the NIC refuses is logged.
+    ///
+    /// Default: [up to 2048](sizing.md#processors-and-nics)
     pub(crate) rx_ring: Option<Spanned<u16>>,
+    /// Like `rx_ring`, for the transmit rings.
+    ///
+    /// Default: the driver's
     pub(crate) tx_ring: Option<Spanned<u16>>,
+    /// In Mbit/s, with full duplex. With autonegotiation, only this speed is offered.
+    ///
+    /// Default: the driver's
     pub(crate) speed: Option<Spanned<u32>>,
+    /// `false`: forces `speed`. Copper from 1 Gbit/s up needs autonegotiation.
+    ///
+    /// Default: the driver's
     pub(crate) autoneg: Option<Spanned<bool>>,
+    /// Forward error correction: `"auto"`, `"off"`, `"rs"` or `"baser"`.
+    ///
+    /// Default: the driver's
     pub(crate) fec: Option<Spanned<String>>,
+    /// `true`: Ethernet flow control. A pause frame stops the whole port, heartbeats included.
+    ///
+    /// Default: `false`
     pub(crate) pause: Option<Spanned<bool>>,
+    /// Offloads to turn off, as `ethtool -K` names them: `["tso", "gro"]`. The others are rx and tx
+    /// (checksums), sg, gso, lro, rxvlan and txvlan.
     pub(crate) disable_offloads: Option<Vec<Spanned<String>>>,
+    /// For `"802.3ad"`. With `"layer3+4"`, the connections between two hosts are spread over all NICs of
+    /// the bond. The setting applies to all VLANs of the bond.
+    ///
+    /// Default: `"layer2+3"`
     pub(crate) bond_hash: Option<Text<BondHash>>,
+    /// Up to 4 addresses with prefix length: `["192.168.0.18/24", "fd00::18/64"]`. One management port may
+    /// use `"dhcp"`.
     pub(crate) address: Option<Spanned<OneOrList<Dhcp, Cidr>>>,
+    /// Default gateways: `["192.168.0.1"]`. If several ports have one, the first port with carrier is used.
     pub(crate) gateway: Option<Vec<Text<IpAddr>>>,
+    /// Up to 16 static routes: `["10.8.0.0/16 via 192.168.0.2"]`.
     pub(crate) routes: Option<Vec<Text<Route>>>,
+    /// `"udp"` for a network that passes only IP or has routers; `"none"`. A LAN port defaults to `"none"`
+    /// if an earlier port of the same NIC or bond carries heartbeats.
+    ///
+    /// Default: `"ethernet"`
     pub(crate) heartbeat: Option<Text<Transport>>,
+    /// `true`: the node routes the packets that arrive on this LAN port.
+    ///
+    /// Default: `false`
     pub(crate) forward: Option<Spanned<bool>>,
 }
 

@@ -3,6 +3,7 @@
 use core::ops::Range;
 use core::time::Duration;
 
+use kodo_config_derive::Documented;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -16,12 +17,24 @@ use crate::shared::value::{Name, Text};
 const BAUDS: [u32; 10] =
     [9_600, 19_200, 38_400, 57_600, 115_200, 230_400, 460_800, 921_600, 1_000_000, 1_500_000];
 
-/// `[[node.serial]]`
-#[derive(Debug, Deserialize)]
+/// A serial link (null-modem cable) to another node. `kodo cable DEVICE` on a laptop tests the cable.
+///
+/// Change: image
+#[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
+    /// `"ttyS1"`; not the `console` port, which is ttyS0 by default.
     pub(crate) device: Spanned<String>,
+    /// Its speed.
+    ///
+    /// Default: `115200`
     pub(crate) baud: Option<Spanned<u32>>,
+    /// The node at the other end, in a cluster of more than two.
+    ///
+    /// Default: the other node
     pub(crate) peer: Option<Text<Name>>,
+    /// The heartbeat interval on this link; a slow link gets a longer interval.
+    ///
+    /// Default: from `[timing]` and `baud`
     pub(crate) keepalive: Option<Text<Duration>>,
 }
 

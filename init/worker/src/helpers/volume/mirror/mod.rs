@@ -1,5 +1,5 @@
 //! This node's copy of a mirrored volume, on the kernel's DRBD: its setup, mount and unmount. The
-//! engine decides who may write: see "Mirrored data" in `docs/protocol.md`.
+//! engine decides who may write: see "Mirrored data" in `docs/internals/protocol.md`.
 //!
 //! [`watch`] follows the kernel's events and reports the state of the copy. [`question`] takes the
 //! kernel's questions, which wait for the engine's answer. [`operator`] carries out operators' orders.

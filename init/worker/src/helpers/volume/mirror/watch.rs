@@ -143,7 +143,7 @@ impl Mirror {
             self.stop_resync(partition);
         } else if leaves && !only {
             self.volume.alert(match was_alone {
-                true => "the disk with the ONLY current replica has failed: keep it, and see Repairs in docs/volumes.md",
+                true => "the disk with the ONLY current replica has failed: keep it, and see Repairs in docs/configure/volumes.md",
                 false => "the disk on this node has failed: replace it, and reboot this node",
             });
             // Only without the connection does the other disk note that this copy is outdated. If

@@ -1,0 +1,343 @@
+//! How to reach the nodes: their addresses, the token, and the authority of their certificates.
+//!
+//! Options come first, then variables, then the cluster file and the files beside it.
+
+use std::env;
+use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
+use std::path::{Path, PathBuf};
+use std::sync::{Arc, Once, OnceLock};
+
+use clap::Args;
+use itertools::Itertools as _;
+use kodo_config::cluster::{Cluster, NicRole, Node, TlsMode};
+use kodo_host_tools::lab::TOKEN_FILE;
+
+use crate::cluster::client::{Authority, Client, Login};
+use crate::error::Error;
+use crate::local::api_certificates::Certificates;
+use crate::local::cluster_file::{DEFAULT_FILE, load_without_secrets};
+use crate::local::tools::LAB;
+
+/// The environment variable with the operator's token.
+const TOKEN: &str = "KODO_TOKEN";
+/// The heading of the options that only commands for running nodes need.
+pub(crate) const CONNECTION: &str = "Connection options";
+
+/// How to reach a node.
+#[derive(Clone, Debug, Args)]
+pub(crate) struct Access {
+    /// The cluster file [default: cluster.toml]
+    #[arg(long, global = true, value_name = "FILE")]
+    pub(crate) cluster: Option<PathBuf>,
+    /// Names or addresses, with commas [default: all in the cluster file]
+    #[arg(long = "node", global = true, id = "address", env = "KODO_NODE", value_name = "NODE", value_delimiter = ',', help_heading = CONNECTION)]
+    pub(crate) node: Vec<String>,
+    /// Your token [default: KODO_TOKEN, or operator.token beside the cluster file]
+    #[arg(long, global = true, value_name = "FILE", help_heading = CONNECTION)]
+    pub(crate) token_file: Option<PathBuf>,
+    /// Use HTTPS with this authority [default: that of the cluster file]
+    #[arg(long, global = true, env = "KODO_CA", value_name = "FILE", value_parser = clap::builder::OsStringValueParser::new(), help_heading = CONNECTION)]
+    ca: Option<std::ffi::OsString>,
+    /// Whether the command changes the cluster. It then names the cluster that it has found.
+    #[arg(skip)]
+    pub(crate) is_changing: bool,
+    /// The cluster file without its secrets, or the parser's report.
+    #[arg(skip)]
+    loaded: OnceLock<Result<Cluster, String>>,
+    #[arg(skip)]
+    targets: OnceLock<Vec<Target>>,
+    #[arg(skip)]
+    is_verified: OnceLock<()>,
+}
+
+/// A node to which the command is sent.
+#[derive(Clone, Debug)]
+pub(crate) struct Target {
+    /// Its name, or the address that the operator has typed.
+    label: String,
+    /// They are tried in turn.
+    pub(crate) addresses: Vec<Authority>,
+}
+
+impl Access {
+    /// The path of the cluster file, which may not exist.
+    pub(crate) fn file(&self) -> &Path {
+        self.cluster.as_deref().unwrap_or(Path::new(DEFAULT_FILE))
+    }
+
+    /// The same access, for a command that has a cluster file as its argument.
+    pub(crate) fn with_file(&self, file: &Path) -> Access {
+        Access {
+            cluster: Some(file.to_owned()),
+            loaded: OnceLock::new(),
+            targets: OnceLock::new(),
+            ..self.clone()
+        }
+    }
+
+    fn loaded(&self) -> Result<&Cluster, &String> {
+        let load = || {
+            load_without_secrets(self.file())
+                .map(|(cluster, ..)| cluster)
+                .map_err(|error| error.cause)
+        };
+        self.loaded.get_or_init(load).as_ref()
+    }
+
+    /// A client that queries the nodes in turn.
+    pub(crate) fn any(&self) -> Result<Client, Error> {
+        Ok(Client::new(self.addresses()?, &self.login()?))
+    }
+
+    fn addresses(&self) -> Result<Vec<Authority>, Error> {
+        Ok(self.targets()?.iter().flat_map(|target| target.addresses.clone()).collect())
+    }
+
+    /// A client for each node, with the name or address that the operator knows it by.
+    pub(crate) fn each(&self) -> Result<impl Iterator<Item = (Client, &String)>, Error> {
+        let targets = self.targets()?.iter();
+        let login = self.login()?;
+        Ok(targets
+            .map(move |target| (Client::new(target.addresses.clone(), &login), &target.label)))
+    }
+
+    /// For commands that affect the node that receives them. The operator must name exactly one.
+    pub(crate) fn one(&self) -> Result<Client, Error> {
+        if self.node.len() != 1 {
+            return Err(Error::usage("this command acts on a single node")
+                .hint("name exactly one with --node"));
+        }
+        self.any()
+    }
+
+    /// The nodes to query: at least one, each with at least one address.
+    pub(crate) fn targets(&self) -> Result<&[Target], Error> {
+        if let Some(targets) = self.targets.get() {
+            return Ok(targets);
+        }
+        let targets = match self.loaded() {
+            Ok(cluster) => self.targets_in(cluster)?,
+            Err(_) if !self.node.is_empty() && self.cluster.is_none() => self.named(None)?,
+            Err(_) if self.cluster.is_none() && !self.file().exists() => {
+                return Err(Error::usage(format!("this directory has no {DEFAULT_FILE}, and no node was named")).hint("go to the cluster's directory, or pass --cluster FILE, --node ADDR or KODO_NODE"));
+            }
+            Err(report) => {
+                return Err(Error::usage(format!("cannot read the nodes from {}:\n{report}", self.file().display())).hint("correct the file, or pass only --node ADDR, --token-file FILE and, with TLS, --ca FILE"));
+            }
+        };
+        if let Some(Target { label, .. }) =
+            targets.iter().find(|target| target.addresses.is_empty())
+        {
+            let why = format!(
+                "{} has no [admin], or no static address of {label}",
+                self.file().display()
+            );
+            return Err(Error::usage(why).hint("if the nodes have an API: --node ADDR,ADDR"));
+        }
+        Ok(self.targets.get_or_init(|| targets))
+    }
+
+    /// Each node's addresses, for a command that has loaded the cluster file itself.
+    pub(crate) fn places(&self, cluster: &Cluster) -> Result<Vec<Vec<Authority>>, Error> {
+        if cluster.admin.is_none() {
+            return Err(Error::refused(
+                "the file has no [admin]: the nodes have no API to send it to",
+            ));
+        }
+        Ok(self.targets_in(cluster)?.into_iter().map(|target| target.addresses).collect())
+    }
+
+    /// Whether the nodes' addresses come from the cluster file.
+    fn finds_nodes_in(&self, cluster: &Cluster) -> bool {
+        self.node.is_empty() || self.node.iter().any(|name| cluster.node_by_name(name).is_some())
+    }
+
+    fn targets_in(&self, cluster: &Cluster) -> Result<Vec<Target>, Error> {
+        if self.is_changing && self.finds_nodes_in(cluster) {
+            static NAMED: Once = Once::new();
+            let lab = if self.node.is_empty() && Path::new(LAB).exists() {
+                ": the real nodes, not the lab's"
+            } else {
+                ""
+            };
+            NAMED.call_once(|| {
+                eprintln!("cluster {}, from {}{lab}", cluster.name, self.file().display())
+            });
+        }
+        if !self.node.is_empty() {
+            return self.named(Some(cluster));
+        }
+        let target = |node: &Node| Target {
+            label: node.name.clone(),
+            addresses: api_addresses(cluster, node),
+        };
+        Ok(cluster.nodes.iter().map(target).collect())
+    }
+
+    /// The nodes of `--node`. With an explicit token, a node's name is also tried as a host name,
+    /// after its addresses.
+    fn named(&self, cluster: Option<&Cluster>) -> Result<Vec<Target>, Error> {
+        let target = |label: &String| {
+            let name = label.trim();
+            let known = cluster.and_then(|cluster| {
+                Some(api_addresses(cluster, &cluster.nodes[cluster.node_by_name(name)?]))
+            });
+            let mut addresses = known.unwrap_or_default();
+            match Authority::parse(name) {
+                Err(why) if addresses.is_empty() => return Err(Error::usage(why)),
+                Ok(host)
+                    if addresses.is_empty()
+                        || self.token_file.is_some()
+                        || env::var_os(TOKEN).is_some() =>
+                {
+                    addresses.push(host)
+                }
+                _ => {}
+            }
+            Ok(Target { label: label.clone(), addresses })
+        };
+        self.node.iter().map(target).collect()
+    }
+
+    pub(crate) fn login(&self) -> Result<Login, Error> {
+        let login = self.login_or(self.required_authority().as_deref())?;
+        if self.is_changing && self.is_verified.set(()).is_ok() {
+            self.verify_cluster(&login)?;
+        }
+        Ok(login)
+    }
+
+    /// Fails if a node of another cluster answers. Any other failure is left to the command.
+    fn verify_cluster(&self, login: &Login) -> Result<(), Error> {
+        let Some(cluster) = self
+            .loaded()
+            .ok()
+            .filter(|cluster| self.cluster.is_some() || self.finds_nodes_in(cluster))
+        else {
+            return Ok(());
+        };
+        match Client::new(self.addresses()?, login).locate() {
+            Ok((address, status)) if status.cluster != cluster.name => {
+                let why = format!(
+                    "{address} is a node of cluster {}, not of {}; nothing was changed",
+                    status.cluster, cluster.name
+                );
+                Err(Error::refused(why).hint("check --cluster, --node and KODO_NODE"))
+            }
+            _ => Ok(()),
+        }
+    }
+
+    /// The cluster file's authority, if the file requires TLS and the command is for its nodes. A host
+    /// that poses as a node would claim to accept HTTP, and so get the token.
+    fn required_authority(&self) -> Option<PathBuf> {
+        let cluster = self.loaded().ok()?;
+        let certificates =
+            Certificates::of(cluster, self.file()).filter(|own| own.mode() == TlsMode::Required)?;
+        let is_meant =
+            self.node.is_empty() || self.node.iter().any(|name| is_node_of(cluster, name.trim()));
+        is_meant.then(|| certificates.authority())
+    }
+
+    /// The same, with an authority for the case that the operator named none.
+    pub(crate) fn login_or(&self, authority: Option<&Path>) -> Result<Login, Error> {
+        let named = self.ca.as_deref().filter(|path| !path.is_empty()).map(Path::new);
+        self.login_with(named.or(authority))
+    }
+
+    /// Builds a login that trusts the certificate authority in the file `authority`, even if the
+    /// operator named another one.
+    pub(crate) fn login_with(&self, authority: Option<&Path>) -> Result<Login, Error> {
+        let trust = |file: &Path| {
+            let refused = |why: &dyn std::fmt::Display| {
+                Error::usage(format!(
+                    "cannot use the certificate authority {}: {why}",
+                    file.display()
+                ))
+                .hint(
+                    "--ca FILE with the \
+                     issuer of the nodes' certificates, such as tls/authority.crt",
+                )
+            };
+            let pem = kodo_config::text::read(file).map_err(|why| refused(&why))?;
+            let authority = kodo_tls::Authority::read(&pem);
+            let authority =
+                authority.ok_or_else(|| refused(&"it has no certificate in PEM format"))?;
+            authority.client().map(Arc::new).map_err(|why| refused(&why))
+        };
+        Ok(Login::new(self.token()?, authority.map(trust).transpose()?))
+    }
+
+    pub(crate) fn token(&self) -> Result<String, Error> {
+        let token = match (&self.token_file, env::var(TOKEN)) {
+            (Some(file), _) => read_token(file)?,
+            (None, Ok(token)) => token.trim().to_owned(),
+            (None, Err(_)) => read_token(&self.default_token_file()?)?,
+        };
+        let is_valid = !token.is_empty() && token.chars().all(|c| c.is_ascii_graphic() || c == ' ');
+        is_valid
+            .then_some(token)
+            .ok_or_else(|| Error::usage("the token is empty or contains invalid characters"))
+    }
+
+    /// The token beside the cluster file. It goes only to that cluster's nodes, and to loopback
+    /// addresses if this directory has a lab, or if `--ca` verifies the far end of a tunnel.
+    fn default_token_file(&self) -> Result<PathBuf, Error> {
+        let file = self.file().with_file_name(TOKEN_FILE);
+        let hint = "--token-file FILE, or KODO_TOKEN in the environment";
+        if !file.exists() {
+            return Err(Error::usage(format!(
+                "no token was given, and there is no {}",
+                file.display()
+            ))
+            .hint(hint));
+        }
+        let trusts_loopback =
+            Path::new(LAB).exists() || self.ca.as_ref().is_some_and(|file| !file.is_empty());
+        let is_trusted = |name: &str| {
+            self.loaded().is_ok_and(|cluster| is_node_of(cluster, name))
+                || (trusts_loopback
+                    && resolve(name).map(|address| address.is_loopback()).all_equal_value()
+                        == Ok(true))
+        };
+        match self.node.iter().find(|name| !is_trusted(name.trim())) {
+            None => Ok(file),
+            Some(name) => Err(Error::usage(format!(
+                "{name} is not known as a node of {}, so it does not get {TOKEN_FILE}",
+                self.file().display()
+            ))
+            .hint("correct --node; `kodo check` lists the nodes")
+            .hint(hint)),
+        }
+    }
+}
+
+/// The static addresses of a node's API, those of its management ports first.
+fn api_addresses(cluster: &Cluster, node: &Node) -> Vec<Authority> {
+    let Some(admin) = &cluster.admin else { return Vec::new() };
+    let ports = Cluster::ports(node, NicRole::Management).chain(Cluster::ports(node, NicRole::Lan));
+    ports
+        .flat_map(|(_, nic)| &nic.addresses)
+        .map(|cidr| Authority::at(SocketAddr::new(cidr.address, admin.port)))
+        .collect()
+}
+
+/// Whether a value of `--node` is the name or an address of a node in this cluster.
+fn is_node_of(cluster: &Cluster, name: &str) -> bool {
+    let own = cluster.nodes.iter().flat_map(|node| &node.nics).flat_map(|nic| &nic.addresses);
+    cluster.node_by_name(name).is_some()
+        || resolve(name).any(|address| own.clone().any(|cidr| cidr.address == address))
+}
+
+fn resolve(name: &str) -> impl Iterator<Item = IpAddr> {
+    let sockets =
+        Authority::parse(name).ok().and_then(|node| node.to_string().to_socket_addrs().ok());
+    sockets.into_iter().flatten().map(|socket| socket.ip())
+}
+
+fn read_token(file: &Path) -> Result<String, Error> {
+    let text = kodo_config::text::read(file).map_err(|error| {
+        Error::usage(format!("cannot read the token in {}: {error}", file.display()))
+    })?;
+    Ok(text.lines().next().unwrap_or_default().trim().to_owned())
+}

@@ -1,0 +1,72 @@
+//! Sends a request to each node, and combines the results.
+
+use std::thread::scope;
+
+use crate::cluster::access::Access;
+use crate::cluster::client::{Client, Failure};
+use crate::error::{Error, Kind};
+
+/// Calls `ask` for all nodes in parallel, so that their timeouts do not add up. The results are in
+/// the order of `nodes`.
+pub(crate) fn ask_all<T: Send>(
+    nodes: &[Client],
+    ask: impl Fn(&Client) -> Result<T, Failure> + Sync,
+) -> Vec<Result<T, Failure>> {
+    scope(|scope| {
+        let asked: Vec<_> = nodes.iter().map(|node| scope.spawn(|| ask(node))).collect();
+        let joined = asked.into_iter().map(std::thread::ScopedJoinHandle::join);
+        joined
+            .map(|result| result.unwrap_or_else(|panic| std::panic::resume_unwind(panic)))
+            .collect()
+    })
+}
+
+/// Splits results into the answers, and one failure that lists the unreachable nodes, if any. Fails
+/// on any other kind of failure, and if no node answered.
+pub(crate) fn answers<T>(
+    all: Vec<Result<T, Failure>>,
+) -> Result<(Vec<T>, Option<Failure>), Failure> {
+    let (mut good, mut silent) = (Vec::new(), Vec::new());
+    for answer in all {
+        match answer {
+            Ok(answer) => good.push(answer),
+            Err(Failure::Unreachable(tried)) => silent.extend(tried),
+            Err(failure) => return Err(failure),
+        }
+    }
+    match (good.is_empty(), silent.is_empty()) {
+        (true, _) => Err(Failure::Unreachable(silent)),
+        (_, true) => Ok((good, None)),
+        (_, false) => Ok((good, Some(Failure::Unreachable(silent)))),
+    }
+}
+
+/// Calls `run` for each node, even after a failure. Returns the first error, with the messages of
+/// the later ones appended.
+pub(crate) fn on_each(
+    access: &Access,
+    mut run: impl FnMut(&Client, &str) -> Result<(), Error>,
+) -> Result<(), Error> {
+    let mut errors = Vec::new();
+    let mut has_answers = false;
+    for (client, named) in access.each()? {
+        match run(&client, named) {
+            Ok(()) => has_answers = true,
+            Err(error) if error.kind == Kind::Closed => return Err(error),
+            Err(error) => {
+                has_answers |= error.kind != Kind::Unknown;
+                errors.push(error);
+            }
+        }
+    }
+    let errors = errors
+        .into_iter()
+        .map(|error| if has_answers { partial_answer_error(error) } else { error });
+    errors.reduce(Error::followed_by).map_or(Ok(()), Err)
+}
+
+/// Rewords the error "no node answered" for the case that other nodes did answer.
+pub(crate) fn partial_answer_error(mut error: Error) -> Error {
+    error.cause = error.cause.replace("no node answered", "not every node answered");
+    error
+}

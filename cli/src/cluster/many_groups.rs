@@ -1,0 +1,112 @@
+//! Keeps release 0.1.0 out of a cluster with more than eight groups. That release drops their
+//! heartbeats, so each side would take the other for dead.
+
+use kodo_api::Status;
+use kodo_sealed::slot::FEW_GROUPS;
+
+use crate::error::Error;
+
+const OLD: &str = "0.1.";
+
+/// Checks that the cluster of these nodes may change to a file with so many groups. `keeps_slots`
+/// unless the change overwrites the other slot of every node.
+///
+/// # Errors
+/// The node that forbids it, and what to do.
+pub(crate) fn allow(groups: usize, nodes: &[&Status], keeps_slots: bool) -> Result<(), Error> {
+    if groups <= FEW_GROUPS || nodes.iter().all(|status| status.groups.len() > FEW_GROUPS) {
+        return Ok(());
+    }
+    let refuse = |node: &str, state: &str, remedy: &str| {
+        Err(Error::refused(format!(
+            "the file has {groups} groups, and {node} {state}. Release 0.1.0 drops heartbeats with \
+             more than {FEW_GROUPS} groups, which would split the cluster; nothing was changed"
+        ))
+        .hint(remedy))
+    };
+    for node in nodes.iter().take(1).flat_map(|status| &status.nodes).map(|node| &node.name) {
+        let own = nodes.iter().find(|status| status.node == *node);
+        let mut told =
+            nodes.iter().flat_map(|status| &status.nodes).filter(|member| member.name == *node);
+        match own
+            .map(|member| &member.release)
+            .or_else(|| told.find_map(|member| member.release.as_ref()))
+        {
+            None => return refuse(node, "does not answer, so its release is unknown", "boot it"),
+            Some(release) if release.starts_with(OLD) => {
+                let remedy = "first install this release with the old file, by `kodo update`";
+                return refuse(node, "runs release 0.1.0", remedy);
+            }
+            Some(_) => {}
+        }
+        let is_safe =
+            own.is_some_and(|member| member.image.as_ref().is_none_or(|image| !image.old_fallback));
+        if keeps_slots && !is_safe {
+            let remedy =
+                "build an image of the new file and run `kodo update`: it overwrites that slot";
+            return refuse(
+                node,
+                "may have release 0.1.0 in the slot that it falls back to",
+                remedy,
+            );
+        }
+    }
+    Ok(())
+}
+
+/// Checks that the cluster of these nodes may boot an image of release 0.1.0.
+///
+/// # Errors
+/// Why it may not, and what to do.
+pub(crate) fn allow_old_image(nodes: &[&Status]) -> Result<(), Error> {
+    match nodes.iter().find(|status| status.groups.len() > FEW_GROUPS) {
+        Some(Status { groups, .. }) => Err(Error::refused(format!(
+            "the image is of release 0.1.0, which drops the heartbeats of a cluster with {} groups; \
+             nothing was changed", groups.len())).hint(format!("first apply a file with at most {FEW_GROUPS} groups"))),
+        None => Ok(()),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kodo_api::Slots;
+
+    fn pair() -> [Status; 2] {
+        ["node1", "node2"].map(|node| {
+            let status: Status =
+                serde_json::from_value(crate::output::status::tests::healthy()).unwrap();
+            Status { node: node.to_owned(), release: "0.2.0+ab".to_owned(), ..status }
+        })
+    }
+
+    #[test]
+    fn nine_groups_are_refused_beside_the_first_release() {
+        let [one, mut other] = pair();
+        assert!(allow(9, &[&one, &other], true).is_ok());
+        assert!(
+            allow(9, &[&one], false).unwrap_err().to_string().contains("node2 does not answer")
+        );
+        other.image = Some(Slots { old_fallback: true, ..Slots::default() });
+        assert!(
+            allow(9, &[&one, &other], true).unwrap_err().to_string().contains("node2 may have")
+        );
+        assert!(allow(9, &[&one, &other], false).is_ok(), "an update overwrites the slot");
+        other.release = "0.1.0".to_owned();
+        assert!(
+            allow(9, &[&one, &other], false)
+                .unwrap_err()
+                .to_string()
+                .contains("node2 runs release 0.1.0")
+        );
+        assert!(allow(8, &[&one, &other], true).is_ok());
+    }
+
+    #[test]
+    fn the_first_release_is_refused_beside_nine_groups() {
+        let [mut one, _] = pair();
+        assert!(allow_old_image(&[&one]).is_ok());
+        one.groups = vec![one.groups[0].clone(); 9];
+        assert!(allow_old_image(&[&one]).is_err());
+    }
+}

@@ -1,0 +1,85 @@
+//! Sends an operator's command to the cluster, and reports which disks have stored it.
+//!
+//! Owns the short wait until the nodes that will store the order report that they have. The order
+//! itself never waits: the cluster accepted it before.
+
+use std::time::Duration;
+
+use itertools::Itertools as _;
+use kodo_api::{Disk, Order, Status};
+
+use crate::cluster::client::Client;
+use crate::error::Error;
+use crate::output::terminal::print;
+use crate::wait;
+
+/// A write takes milliseconds. The command does not wait for a slower disk.
+const PATIENCE: Duration = Duration::from_secs(2);
+
+/// Sends the command, and prints `message` with the number of nodes that have received it.
+pub(crate) fn send(client: &Client, order: &Order, message: &str) -> Result<(), Error> {
+    let done = client.order(order)?;
+    let mut text = format!("{message} ({} of {} nodes know)\n", done.nodes, done.of);
+    if !done.warning.is_empty() {
+        text.push_str(&format!("but not yet: {}\n", done.warning));
+    }
+    if !done.forgotten_by.is_empty() {
+        text.push_str(&format!("forgotten by: {}\n", done.forgotten_by));
+    }
+    print(&text)?;
+    match done.kept_on.is_empty() {
+        true => Ok(()),
+        false => print(&await_storage(client, &done.kept_on)),
+    }
+}
+
+/// Returns one line about which of these nodes have stored the command.
+fn await_storage(client: &Client, nodes: &[String]) -> String {
+    let mut stored = Vec::new();
+    let _ = wait::until(PATIENCE, || {
+        stored = client.status().map_or(Vec::new(), |status| kept(&status, nodes));
+        (stored.len() == nodes.len()).then_some(()).ok_or(wait::QUIETLY)
+    });
+    words(nodes, &stored)
+}
+
+/// Those of the nodes that have the order on disk.
+fn kept<'a>(status: &Status, nodes: &'a [String]) -> Vec<&'a String> {
+    let has = |name: &&String| {
+        let mut known = status.nodes.iter();
+        known.any(|node| node.name == **name && node.disk == Disk::Kept)
+    };
+    nodes.iter().filter(has).collect()
+}
+
+fn words(nodes: &[String], kept: &[&String]) -> String {
+    let late = nodes.iter().filter(|node| !kept.contains(node)).join(", ");
+    let late = match late.is_empty() {
+        true => late,
+        false => format!("not confirmed yet on {late}: see `kodo status`"),
+    };
+    let kept = kept.iter().join(", ");
+    let kept = match kept.is_empty() {
+        true => kept,
+        false => format!("kept through a loss of all power on {kept}"),
+    };
+    let parts = [kept, late];
+    parts.iter().filter(|part| !part.is_empty()).join("; ") + "\n"
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_what_is_confirmed_is_called_kept() {
+        let nodes = ["node1", "node2"].map(str::to_owned);
+        let all = [&nodes[0], &nodes[1]];
+        assert_eq!(words(&nodes, &all), "kept through a loss of all power on node1, node2\n");
+        assert_eq!(
+            words(&nodes, &all[1..]),
+            "kept through a loss of all power on node2; not confirmed yet on node1: see `kodo status`\n"
+        );
+        assert_eq!(words(&nodes, &[]), "not confirmed yet on node1, node2: see `kodo status`\n");
+    }
+}

@@ -1,0 +1,203 @@
+//! The services' files: the directories that `files` names, next to the cluster file.
+
+use std::collections::{BTreeMap, HashMap};
+use std::fmt::Write as _;
+use std::path::Path;
+
+use kodo_api::{self as api, Status};
+use kodo_config::cluster::Service;
+use kodo_config::files::{File, Id, LARGEST, Listing};
+use kodo_config::words::and;
+use kodo_config::{Cluster, haproxy, published};
+
+use crate::cluster::nodes::{Node, Nodes};
+use crate::local::api_certificates;
+
+/// For each service, its files and their listing.
+pub(crate) struct ServiceFiles(BTreeMap<String, (Vec<File>, Listing)>);
+
+/// Reads the files of a service of the cluster file at `path`. `None` if it has no `files`.
+fn read(path: &Path, cluster: &Cluster, service: &Service) -> Option<Result<Vec<File>, String>> {
+    let files = kodo_image::served::files(cluster, service, path.parent().unwrap_or(Path::new("")));
+    files.map_err(|error| format!("service {}: {error}", service.name)).transpose()
+}
+
+/// For `kodo check`: refuses secrets among the pages, and returns warnings. Files that cannot be read
+/// may be generated later.
+///
+/// # Errors
+/// The file that would publish a secret.
+pub(crate) fn check_published(path: &Path, cluster: &Cluster) -> Result<String, String> {
+    let mut warnings = String::new();
+    for service in &cluster.services {
+        match read(path, cluster, service) {
+            None => {}
+            Some(Err(why)) if service.proxies_of.is_some() => return Err(why),
+            Some(Err(why)) => _ = writeln!(warnings, "warning: not searched for secrets: {why}"),
+            Some(Ok(files)) => {
+                published::check(cluster, service, &files).map_err(|why| why.to_string())?;
+            }
+        }
+        let places =
+            Vec::from_iter(service.layout().into_iter().flat_map(|layout| layout.places.values()));
+        let directory =
+            service.files.iter().filter(|_| places.is_empty()).map(toml::Spanned::get_ref);
+        for source in directory
+            .chain(places.iter().copied())
+            .filter_map(|source| path.with_file_name(source).canonicalize().ok())
+        {
+            warn_of_outward_links(&source, &source, &mut warnings);
+        }
+    }
+    Ok(warnings)
+}
+
+/// Warns of each symbolic link below `directory` whose target is not below `top`.
+fn warn_of_outward_links(top: &Path, directory: &Path, warnings: &mut String) {
+    for path in directory.read_dir().into_iter().flatten().flatten().map(|entry| entry.path()) {
+        if !path.is_symlink() {
+            warn_of_outward_links(top, &path, warnings);
+        } else if let Some(target) =
+            path.canonicalize().ok().filter(|target| !target.starts_with(top))
+        {
+            let _ = writeln!(
+                warnings,
+                "warning: the link {path:?} leaves its directory: the service gets a copy of {target:?}"
+            );
+        }
+    }
+}
+
+/// For `kodo diff OLD NEW`: one line for each service whose files differ or cannot be compared.
+pub(crate) fn differences(old: (&Path, &Cluster), new: (&Path, &Cluster)) -> Vec<String> {
+    let compare = |service: &Service| {
+        let name = &service.name;
+        let before = old.1.services.iter().find(|service| service.name == *name)?;
+        let (before, after) = match (read(old.0, old.1, before)?, read(new.0, new.1, service)?) {
+            (Ok(before), Ok(after)) => (before, after),
+            (Err(why), _) | (_, Err(why)) => {
+                return Some(format!("{why}; its files were not compared"));
+            }
+        };
+        let mut before: BTreeMap<_, _> = before.iter().map(|file| (&file.path, file)).collect();
+        let mut lines = String::new();
+        for file in &after {
+            let _ = match before.remove(&file.path) {
+                None => write!(lines, "\n  added {}", file.path),
+                Some(old) if old != file => write!(lines, "\n  changed {}", file.path),
+                Some(_) => Ok(()),
+            };
+        }
+        lines.extend(before.keys().map(|path| format!("\n  removed {path}")));
+        (!lines.is_empty()).then(|| format!("service {name}: files differ{lines}"))
+    };
+    new.1.services.iter().filter_map(compare).collect()
+}
+
+impl ServiceFiles {
+    /// Reads every directory that a cluster file names.
+    ///
+    /// # Errors
+    /// The file that cannot be read, or would publish a secret.
+    pub(crate) fn read(path: &Path, cluster: &Cluster) -> Result<ServiceFiles, String> {
+        let mut all = BTreeMap::new();
+        kodo_image::certificates::require(cluster).map_err(|error| error.to_string())?;
+        api_certificates::check(cluster, path)?;
+        for service in &cluster.services {
+            if let Some(files) = read(path, cluster, service).transpose()? {
+                published::check(cluster, service, &files).map_err(|why| why.to_string())?;
+                let listing = Listing::of(&files);
+                all.insert(service.name.clone(), (files, listing));
+            }
+        }
+        Ok(ServiceFiles(all))
+    }
+
+    /// Whether a node reports that it has exactly these files.
+    pub(crate) fn is_on(&self, status: &Status) -> bool {
+        status.active.is_some() && self.0.keys().all(|service| !self.differ_on(service, status))
+    }
+
+    /// Whether the proxies that run on a node have reloaded, and route by these files.
+    pub(crate) fn is_loaded_on(&self, status: &Status) -> bool {
+        status.loaded.iter().all(|(service, loaded)| {
+            let mut files = self.0.get(service).into_iter().flat_map(|(files, _)| files);
+            let own = files.find(|file| file.path == haproxy::CONFIGURATION);
+            own.is_none_or(|file| {
+                haproxy::description(&String::from_utf8_lossy(&file.content)) == Some(loaded)
+            })
+        })
+    }
+
+    /// Whether a node has other files for this service.
+    pub(crate) fn differ_on(&self, service: &str, status: &Status) -> bool {
+        let theirs = status.active.as_ref().and_then(|active| active.files.get(service));
+        self.0.get(service).is_some_and(|(_, ours)| theirs != Some(&api::hash(ours.digest)))
+    }
+
+    /// The listings for a manifest.
+    ///
+    /// # Errors
+    /// When they are too long for running nodes.
+    pub(crate) fn listings(&self) -> Result<BTreeMap<String, Listing>, String> {
+        let all = self.0.values().map(|(_, listing)| listing);
+        if all.clone().map(|listing| listing.to_bytes().len()).sum::<usize>() > LARGEST {
+            return Err(format!(
+                "the list of these {} files is longer than the {} MB that running nodes accept\n  \
+                 try: build an image and run `kodo update`, or keep the files on a volume",
+                all.map(|listing| listing.entries.len()).sum::<usize>(),
+                LARGEST >> 20
+            ));
+        }
+        Ok(self.0.iter().map(|(name, (_, listing))| (name.clone(), listing.clone())).collect())
+    }
+
+    /// The content of all files.
+    pub(crate) fn contents(&self) -> HashMap<Id, &[u8]> {
+        let all = self.0.values().flat_map(|(files, listing)| listing.entries.iter().zip(files));
+        all.map(|(entry, file)| (entry.id, &file.content[..])).collect()
+    }
+
+    /// The files for nodes of a release that takes only whole directories: all, if these nodes
+    /// accept that much, and otherwise those of the services that some node lacks.
+    ///
+    /// # Errors
+    /// When they are too large for these nodes.
+    pub(crate) fn inline(&self, nodes: &[Node]) -> Result<BTreeMap<String, Vec<File>>, String> {
+        let bytes = |files: &[File]| -> usize {
+            let each = files.iter();
+            each.map(|file| file.path.len() + file.content.len() + 16).sum()
+        };
+        let all: usize = self.0.values().map(|(files, _)| bytes(files)).sum();
+        let sent = self.0.iter().filter(|(name, _)| {
+            all <= LARGEST || nodes.iter().any(|node| self.differ_on(name, &node.status))
+        });
+        let sent: BTreeMap<_, _> =
+            sent.map(|(name, (files, _))| (name.clone(), files.clone())).collect();
+        let size = sent.values().map(|files| bytes(files)).sum::<usize>();
+        if size <= LARGEST {
+            return Ok(sent);
+        }
+        let mut text =
+            format!("nodes of an earlier release accept only {} MB of `files`:", LARGEST >> 20);
+        for (name, files) in &sent {
+            let _ = write!(text, " {name} has {} kB;", bytes(files).div_ceil(1024));
+        }
+        text.push_str(" upgrade all nodes first, or build an image that contains the files");
+        Err(text)
+    }
+
+    /// A remark if nodes of an earlier release do not report their files, so that these were not
+    /// compared.
+    pub(crate) fn not_compared(&self, nodes: &Nodes) -> String {
+        let names: Vec<&String> = self.0.keys().collect();
+        match nodes.share_updates() || names.is_empty() {
+            true => String::new(),
+            false => format!(
+                "The `files` of {} were not compared: nodes of an earlier release have them from \
+                 their images. If they changed, build an image and install it with `kodo update`.\n",
+                and(&names)
+            ),
+        }
+    }
+}

@@ -1,0 +1,81 @@
+//! `kodo alert test`: each named node sends a test to every channel, and reports each result.
+
+use std::time::Duration;
+
+use kodo_api::{self as api, EventKind};
+
+use crate::cluster::access::Access;
+use crate::cluster::client::{Client, Failure};
+use crate::error::Error;
+use crate::output::terminal::print;
+use crate::output::text::printable;
+use crate::wait;
+
+/// Longer than one try of the slowest channel.
+const PATIENCE: Duration = Duration::from_secs(40);
+
+/// Commands of `kodo alert`.
+#[derive(Debug, clap::Subcommand)]
+pub(crate) enum Alert {
+    /// Make each node send a test to every channel, and show each result.
+    Test,
+}
+
+pub(crate) fn test(access: &Access) -> Result<(), Error> {
+    // Any node may have to send the next alert, so one failure does not end the test.
+    let results: Vec<_> = access.each()?.map(|(node, named)| test_one(&node, named)).collect();
+    results.into_iter().collect()
+}
+
+fn test_one(node: &Client, named: &str) -> Result<(), Error> {
+    let own = |after: u64| node.get::<api::Events>(&format!("{}?after={after}", api::EVENTS));
+    let first = own(0).map_err(|failure| match failure {
+        Failure::Unreachable(tried) => {
+            let why: Vec<_> = tried.into_iter().map(|(_, why)| why).collect();
+            Error::unknown(format!("{named} was not tested: {}", why.join("; ")))
+        }
+        other => other.into(),
+    });
+    let next = first?.events.last().map_or(0, |event| event.seq + 1);
+    let mut waiting: Vec<String> = node.post(api::ALERT_TEST, b"")?;
+    if waiting.is_empty() {
+        let why = "the cluster file has no [[mail]], [[webhook]], [[syslog]] or [[snmp.trap]]";
+        return Err(Error::refused(why));
+    }
+    let mut results = Vec::new();
+    let polled = wait::until(PATIENCE, || {
+        let since = match own(next) {
+            Ok(page) => {
+                page.events.into_iter().skip_while(|event| event.kind != EventKind::AlertTest)
+            }
+            Err(failure) => return Ok(Err(failure)),
+        };
+        for event in since
+            .filter(|event| matches!(event.kind, EventKind::AlertSent | EventKind::AlertFailed))
+        {
+            if let Some(at) = waiting.iter().position(|name| *name == event.subject) {
+                waiting.remove(at);
+                results.push(event);
+            }
+        }
+        if waiting.is_empty() {
+            Ok(Ok(()))
+        } else {
+            Err(format!("{named}: waiting for {}", waiting.join(", ")))
+        }
+    });
+    let mut failed = Vec::new();
+    for event in results {
+        print(&format!("{}: {}: {}\n", event.node, event.subject, printable(&event.text)))?;
+        failed.extend((event.kind == EventKind::AlertFailed).then_some(event.subject));
+    }
+    polled.unwrap_or(Ok(()))?;
+    match (failed.is_empty(), waiting.is_empty()) {
+        (true, true) => Ok(()),
+        (false, _) => Err(Error::refused(format!("{named} cannot send to {}", failed.join(", ")))),
+        (true, false) => {
+            Err(Error::unknown(format!("{named} reported no result for {}", waiting.join(", ")))
+                .hint("kodo log --warnings"))
+        }
+    }
+}

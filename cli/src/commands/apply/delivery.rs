@@ -1,0 +1,333 @@
+//! Sends nodes the content that they lack, and has them try each service's new files or version, before
+//! anything becomes active.
+
+use std::collections::{BTreeMap, HashMap};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, Sender};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use kodo_api::{self as api, FileRead, Status};
+use kodo_config::Cluster;
+use kodo_config::cluster::{Group, Member, Service};
+use kodo_config::files::Id;
+use kodo_engine::Key;
+use kodo_sealed::transfer::{Extent, Message, Range, Trial};
+use kodo_sys::machine::random;
+
+use super::roots::Deploys;
+use super::started::{self, runs};
+use super::{changes, patiently};
+use crate::cluster::client::Failure;
+use crate::cluster::groups::group_of;
+use crate::cluster::nodes::Node;
+use crate::cluster::service_files::ServiceFiles;
+use crate::error::Error;
+use crate::interrupt::catch_interrupt;
+use crate::output::terminal::{Progress, say};
+use crate::wait;
+
+/// Interval of requests to all nodes, which undo their trials after a minute without one.
+const REMINDER: Duration = Duration::from_secs(10);
+/// Time for a node to create a large root, during which it answers no request about files.
+const CREATION: Duration = Duration::from_secs(120);
+/// The most results of a health check that a trial needs.
+const PROBES: u32 = 6;
+/// Megabytes between two reports of an upload's progress.
+const STEP: u64 = 10;
+
+/// An update whose content travels separately.
+pub(super) struct Delivery<'a> {
+    pub(super) nodes: &'a [Node],
+    /// The key of its manifest.
+    pub(super) key: &'a Key,
+    pub(super) cluster: &'a Cluster,
+    pub(super) served: &'a ServiceFiles,
+    pub(super) deploys: &'a Deploys,
+    /// The nodes' differences.
+    pub(super) read: &'a [FileRead],
+    /// The services that are started or checked in another way.
+    pub(super) restarted: &'a [&'a Service],
+}
+
+impl Delivery<'_> {
+    /// Brings the content to all nodes and runs the trials.
+    ///
+    /// # Errors
+    /// When a node refuses the files, or a trial fails. Call [`Delivery::cancel`] then.
+    pub(super) fn prepare(&self, sealed: &[u8]) -> Result<(), Error> {
+        let is_affected = |service: &&Service| {
+            let name = &service.name;
+            self.nodes.iter().any(|node| self.served.differ_on(name, &node.status))
+                || (self.is_restarted(name)
+                    && (service.is_deployable()
+                        || changes(self.read, name, |change| change.key == "probe")))
+                || (service.has_check() && changes(self.read, name, |_| true))
+        };
+        let affected: Vec<&Service> = self.cluster.services.iter().filter(is_affected).collect();
+        if affected.is_empty() && self.deploys.is_empty() {
+            return Ok(());
+        }
+        let mut contents = self.served.contents();
+        contents.extend(
+            self.deploys
+                .values()
+                .flat_map(|deploy| &deploy.contents)
+                .map(|(id, bytes)| (*id, &bytes[..])),
+        );
+        let contents = &contents;
+        let sent = thread::scope(|scope| {
+            let (report, reports) = mpsc::channel();
+            let upload = move |node| {
+                let report = report.clone();
+                scope.spawn(move || self.upload(node, sealed, contents, &report))
+            };
+            let uploads: Vec<_> = self.nodes.iter().map(upload).collect();
+            show_progress(reports);
+            let join = |thread: thread::ScopedJoinHandle<'_, _>| {
+                thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
+            };
+            uploads.into_iter().map(join).collect::<Result<Vec<u64>, Error>>()
+        })?;
+        for (node, bytes) in self.nodes.iter().zip(sent).filter(|(_, bytes)| *bytes > 0) {
+            say(&format!("{}: sent {} kB of files\n", node.name, bytes.div_ceil(1024)));
+        }
+        let interrupted = catch_interrupt();
+        let tried =
+            affected.into_iter().try_for_each(|service| self.try_service(service, interrupted));
+        // From now on, the first signal ends the command.
+        match interrupted.swap(true, Ordering::Relaxed) {
+            true => tried.and(Err(Error::refused("interrupted"))),
+            false => tried,
+        }
+    }
+
+    /// Has the nodes drop the content and undo their trials. A node that misses this does both by itself
+    /// after a while.
+    pub(super) fn cancel(&self) {
+        for node in self.nodes {
+            let _ = self.exchange(node, &Message::Cancel);
+        }
+        if let Err(why) = started::wait(self.nodes, self.cluster, self.restarted) {
+            eprintln!("kodo: warning: after the rollback: {why}");
+        }
+    }
+
+    /// Returns the number of bytes that the node lacked, and reports each piece of them.
+    fn upload(
+        &self,
+        node: &Node,
+        sealed: &[u8],
+        contents: &HashMap<Id, &[u8]>,
+        report: &Sender<u64>,
+    ) -> Result<u64, Error> {
+        patiently(|| node.client.post::<()>(api::FILES_OFFER, sealed))
+            .map_err(|error| failed(node, error))?;
+        let extent = |&Range { id, offset, length }: &Range| {
+            let (start, length) = (usize::try_from(offset).ok()?, usize::try_from(length).ok()?);
+            let bytes = contents.get(&id)?.get(start..)?.get(..length)?.to_vec();
+            Some(Extent { id, offset, bytes })
+        };
+        let (mut message, mut sent, mut previous) = (Message::Ask, 0, Vec::new());
+        loop {
+            let wanted = match self.exchange(node, &message)? {
+                Message::Want(wanted) if wanted.is_empty() => return Ok(sent),
+                Message::Want(wanted) if wanted != previous => wanted,
+                _ => return Err(unexpected(node)),
+            };
+            let extents: Option<Vec<Extent>> = wanted.iter().map(extent).collect();
+            message = Message::Content(extents.ok_or_else(|| unexpected(node))?);
+            let bytes = wanted.iter().map(|range| range.length).sum::<u64>();
+            sent += bytes;
+            let _ = report.send(bytes);
+            previous = wanted;
+        }
+    }
+
+    /// Has one node try the files: if possible one that runs the service, and has none of its clients. A
+    /// restart then follows on the other nodes that run it, one at a time.
+    fn try_service(&self, service: &Service, interrupted: &AtomicBool) -> Result<(), Error> {
+        let name = &service.name;
+        let users = groups_that_use(self.cluster, name);
+        let restarts = changes(self.read, name, |change| change.cost == api::Cost::Restart);
+        let rank = |status: &&Status| {
+            let held =
+                status.groups.iter().filter(|group| group.holder.as_ref() == Some(&status.node));
+            let has_clients = held.clone().any(|group| users.contains(&group.name.as_str()));
+            (
+                !self.served.differ_on(name, status),
+                !runs(status, name),
+                has_clients,
+                held.count() > 0,
+            )
+        };
+        let failures = |status: &Status| group_of(status, name).map(|group| group.failures);
+        let mut tried = BTreeMap::new();
+        loop {
+            // The group may have moved, and an instance that has passed without clients may fail with them.
+            let statuses = self.nodes.iter().map(|node| {
+                patiently(|| node.client.status()).map_err(|error| failed(node, error))
+            });
+            let statuses = statuses.collect::<Result<Vec<Status>, Error>>()?;
+            let has_failed = |status: &&Status| matches!(tried.get(&status.node), Some((true, before)) if failures(status) > *before);
+            if let Some(Status { node, .. }) = statuses.iter().find(has_failed) {
+                return Err(Error::refused(format!(
+                    "{node}: {name} has failed after its trial: see `kodo log --service {name}`"
+                )));
+            }
+            let is_due = |(_, status): &(&Node, &Status)| {
+                tried.is_empty()
+                    || (restarts && runs(status, name) && !tried.contains_key(&status.node))
+            };
+            let Some((node, status)) = self
+                .nodes
+                .iter()
+                .zip(&statuses)
+                .filter(is_due)
+                .min_by_key(|(_, status)| rank(status))
+            else {
+                return Ok(());
+            };
+            tried.insert(
+                status.node.clone(),
+                (self.try_on(node, service, interrupted)?, failures(status)),
+            );
+        }
+    }
+
+    /// Returns whether the running service has tried it.
+    fn try_on(
+        &self,
+        node: &Node,
+        service: &Service,
+        interrupted: &AtomicBool,
+    ) -> Result<bool, Error> {
+        let name = &service.name;
+        let is_version = self.is_restarted(name);
+        let periods = self
+            .cluster
+            .services
+            .iter()
+            .map(|service| service.probe.interval + service.probe.timeout);
+        let patience =
+            started::restart_time(self.cluster) + periods.max().unwrap_or_default() * PROBES;
+        let mut reminded_at = None;
+        let mut poll = || {
+            if interrupted.load(Ordering::Relaxed) {
+                return Err(Error::refused("interrupted"));
+            }
+            if reminded_at.is_none_or(|at: Instant| at.elapsed() >= REMINDER) {
+                self.nodes
+                    .iter()
+                    .try_for_each(|node| self.exchange(node, &Message::Ask).map(drop))?;
+                reminded_at = Some(Instant::now());
+            }
+            match self.exchange(node, &Message::Try(name.clone()))? {
+                Message::Trial(Trial::Running) => Ok(None),
+                Message::Trial(Trial::Passed { checked, probed }) => Ok(Some((checked, probed))),
+                Message::Trial(Trial::Failed(why)) => {
+                    Err(Error::refused(format!("service {name}: {why}")).at(&node.name))
+                }
+                _ => Err(unexpected(node)),
+            }
+        };
+        let ended = wait::until(patience, || {
+            poll().transpose().ok_or_else(|| format!("{}: trying {name}", node.name))
+        });
+        let (checked, probed) = ended.map_err(|_| {
+            Error::unknown(format!("the trial of {name} did not end")).at(&node.name)
+        })??;
+        let result = match (checked, probed) {
+            (_, true) if is_version => "is healthy with the new version",
+            (true, true) => "passed its check command, and is healthy with the new files",
+            (false, true) => "is healthy with the new files",
+            (true, false) => "passed its check command; it was not tried while running",
+            (false, false) => {
+                "was not tested: it has no check command, and could not be tried while running"
+            }
+        };
+        say(&format!("{}: {name} {result}\n", node.name));
+        if service.reload_signal.is_none() && service.kind.root().is_some() && probed && !is_version
+        {
+            say(&format!(
+                "{name} has no `reload_signal`: files that it reads only at its start take effect, untried, at the next one; see `restart_for_files`\n"
+            ));
+        }
+        Ok(probed)
+    }
+
+    fn is_restarted(&self, name: &str) -> bool {
+        self.restarted.iter().any(|service| service.name == name)
+    }
+
+    fn exchange(&self, node: &Node, message: &Message) -> Result<Message, Error> {
+        let nonce = random().map_err(Error::refused)?;
+        let sealed = message.seal(self.key, nonce).map_err(|_| unexpected(node))?;
+        let begun = Instant::now();
+        let answer = loop {
+            match patiently(|| node.client.bytes("POST", api::FILES, &sealed)) {
+                Err(Failure::Uncertain(..))
+                    if begun.elapsed() < CREATION && node.client.status().is_ok() => {}
+                answer => break answer,
+            }
+        };
+        Message::open(answer.map_err(|error| failed(node, error))?, self.key)
+            .ok_or_else(|| unexpected(node))
+    }
+}
+
+/// Shows the sum of the bytes that the uploads report, until all of them have ended.
+fn show_progress(reports: impl IntoIterator<Item = u64>) {
+    let (begun, mut progress, mut sent) = (Instant::now(), Progress::new(), 0);
+    for bytes in reports {
+        sent += bytes;
+        let megabytes = (sent >> 20) / STEP * STEP;
+        if megabytes > 0 {
+            progress.say(&format!("sent {megabytes} MB to the nodes"), begun.elapsed());
+        }
+    }
+}
+
+fn failed(node: &Node, failure: Failure) -> Error {
+    match failure {
+        Failure::Refused(_, error) => {
+            Error::refused(format!("{} refuses the files: {}", node.name, error.error))
+        }
+        failure => Error::from(failure).at(&node.name),
+    }
+}
+
+fn unexpected(node: &Node) -> Error {
+    Error::unknown(format!("{} sent an unexpected response about the files", node.name))
+}
+
+/// The groups that run on one node and bring clients to a service: as a member, or by its role.
+fn groups_that_use<'a>(cluster: &'a Cluster, service: &str) -> Vec<&'a str> {
+    let is_it = |member: &Member| matches!(member, Member::Service(at) if cluster.services[*at].name == service);
+    let has_it = |group: &Group| group.members.iter().any(is_it);
+    let uses = |group: &&Group| {
+        let clone = group.promotes.or(group.optional_clone);
+        has_it(group) || clone.is_some_and(|clone| has_it(&cluster.groups[clone]))
+    };
+    let single = cluster.groups.iter().filter(|group| group.clones.is_none());
+    single.filter(uses).map(|group| group.name.as_str()).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_hot_standby_has_clients_only_through_its_own_group() {
+        let text = include_str!("../../../../image/examples/web.toml")
+            .replace("kind = \"builtin\"", "mode = \"everywhere\"\nkind = \"builtin\"")
+            + "[[vip]]\nname = \"second\"\naddress = \"192.168.0.34/24\"\n\
+               [[group]]\nname = \"other\"\nmembers = [\"second\"]\n";
+        for option in ["", "requires_services = false\n"] {
+            let text = text.replacen("members = ", &format!("{option}members = "), 1);
+            let cluster =
+                Cluster::parse("test", &text, &|_, _| unreachable!("it names no file")).unwrap();
+            assert_eq!(groups_that_use(&cluster, "web"), ["www"], "{option}");
+        }
+    }
+}

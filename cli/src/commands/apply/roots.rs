@@ -1,0 +1,85 @@
+//! Builds the root file systems that the nodes lack.
+//!
+//! Only other settings or other files of this host cause a build. Debian's updates do not, so a change
+//! of the application never upgrades the database beside it.
+
+use std::collections::BTreeMap;
+use std::path::Path;
+
+use itertools::Itertools as _;
+use kodo_api::{self as api, Install, ServiceRoot, Status};
+use kodo_config::cluster::{Cluster, Service};
+use kodo_host_tools::Steps;
+use kodo_image::apt::Lock;
+use kodo_image::deploy::{self, Deploy};
+
+use super::install;
+use crate::cluster::nodes::Node;
+use crate::commands::apply::Apply;
+use crate::error::Error;
+
+/// New roots by the names of their services.
+pub(super) type Deploys = BTreeMap<String, Deploy>;
+
+pub(super) fn build(asked: &Apply, cluster: &Cluster, nodes: &[Node]) -> Result<Deploys, Error> {
+    let refused = |error: kodo_image::Error| Error::refused(error);
+    let base = asked.file.parent().unwrap_or(Path::new(""));
+    let lock = asked.lock.as_deref().map(Lock::read).transpose().map_err(refused)?;
+    let services = || cluster.services.iter().filter(|service| service.is_deployable());
+    if let Some(name) =
+        asked.rebuild.iter().find(|name| services().all(|service| service.name != **name))
+    {
+        let known = services().map(|service| &service.name).join(", ");
+        return Err(Error::usage(format!(
+            "cannot rebuild {name}; these services can be rebuilt: {known}"
+        )));
+    }
+    let mut deploys = Deploys::new();
+    for service @ Service { name, .. } in services() {
+        let is_asked = asked.rebuild.contains(name);
+        if !all_deploy(nodes) {
+            let why = format!(
+                "the root file system of {name} is not compared: a node runs an earlier release, and needs `kodo update`"
+            );
+            match is_asked {
+                true => return Err(Error::refused(why)),
+                false => eprintln!("note: {why}"),
+            }
+        } else if is_asked || is_outdated(service, base, nodes) {
+            let deploy = Deploy::build(cluster, service, base, lock.clone(), &mut Steps::new());
+            deploys.insert(name.clone(), deploy.map_err(refused)?);
+        }
+    }
+    Ok(deploys)
+}
+
+/// Whether all nodes can try and deploy versions.
+pub(super) fn all_deploy(nodes: &[Node]) -> bool {
+    nodes
+        .iter()
+        .all(|node| node.status.active.as_ref().is_some_and(|active| active.roots.is_some()))
+}
+
+fn reported<'a>(status: &'a Status, service: &str) -> Option<&'a ServiceRoot> {
+    status.active.as_ref()?.roots.as_ref()?.get(service)
+}
+
+fn is_outdated(service: &Service, base: &Path, nodes: &[Node]) -> bool {
+    let roots =
+        Vec::from_iter(nodes.iter().filter_map(|node| reported(&node.status, &service.name)));
+    // A service that is added again gets the root of the image.
+    let Some((root, own)) = roots.first().zip(service.kind.root()) else { return false };
+    let lacks_content =
+        root.deployed.is_some() && nodes.iter().any(|node| install(&node.status) != Install::Done);
+    if !roots.iter().all_equal() || lacks_content || root.settings != api::hash(service.root_hash())
+    {
+        return true;
+    }
+    match deploy::source(own, base) {
+        Ok(source) => root.source != api::hash(source),
+        Err(error) => {
+            eprintln!("kodo: warning: {} keeps its root file system: {error}", service.name);
+            false
+        }
+    }
+}

@@ -1,0 +1,149 @@
+//! `kodo balancer`: shows the real servers, and drains or enables one.
+
+use std::collections::BTreeSet;
+
+use std::time::Duration;
+
+use clap::{Args, Subcommand};
+use kodo_api::{Balancer, Order, Server, ServerState, Status};
+use kodo_config::cluster::Endpoint;
+
+use crate::cluster::access::Access;
+use crate::cluster::client::Client;
+use crate::cluster::order;
+use crate::error::Error;
+use crate::output::balancers::{row, show};
+use crate::output::table::table;
+use crate::output::terminal::print;
+
+/// Time until a drain is in force: a busy proxy reloads, and its node reports that to the others.
+const PATIENCE: Duration = Duration::from_secs(30);
+
+#[derive(Debug, Args)]
+pub(crate) struct Arguments {
+    #[command(subcommand)]
+    pub(crate) action: Option<Action>,
+}
+
+#[derive(Debug, Subcommand)]
+pub(crate) enum Action {
+    /// Send a real server no new clients, in all balancers and proxies. It keeps its connections,
+    /// except in a TCP route with a backup server.
+    #[command(alias = "disable")]
+    Drain {
+        /// Its address; with a port for the balancers of that port only.
+        server: String,
+    },
+    /// Undo `drain`.
+    Enable {
+        /// Its address; with a port if only that port was drained.
+        server: String,
+    },
+}
+
+pub(crate) fn run(action: Option<Action>, access: &Access) -> Result<(), Error> {
+    let client = access.any()?;
+    let (server, on) = match action {
+        Some(Action::Drain { server }) => (server, true),
+        Some(Action::Enable { server }) => (server, false),
+        None => {
+            // Only the active node counts a proxy's connections.
+            let first = client.status()?;
+            let holds = |status: &Status| {
+                let mut held = status.groups.iter().filter(|group| group.is_on(&status.node));
+                held.any(|group| {
+                    status.balancers.iter().any(|balancer| balancer.group == group.name)
+                })
+            };
+            let active = access
+                .each()?
+                .filter(|_| !holds(&first))
+                .filter_map(|(node, _)| node.status().ok())
+                .find(holds);
+            let status = active.unwrap_or(first);
+            if status.balancers.is_empty() {
+                return print(&format!(
+                    "{} runs no balancer and no proxy with servers. If the cluster file has one, `kodo status` says why.\n",
+                    status.node
+                ));
+            }
+            return print(&format!("BALANCERS on {}\n{}", status.node, show(&status)));
+        }
+    };
+    if !on {
+        for server in drained_ports(&client.status()?, &server) {
+            client.order(&Order::Drain { server, on })?;
+        }
+    }
+    let said = format!("{server} is {} in all balancers", if on { "drained" } else { "enabled" });
+    order::send(&client, &Order::Drain { server: server.clone(), on }, &said)?;
+    confirm(&client, &server, on)
+}
+
+/// The regular servers that an address means, with or without a port, each with its balancer.
+fn meant<'s>(status: &'s Status, server: &str) -> impl Iterator<Item = (&'s Balancer, &'s Server)> {
+    let wanted = Endpoint::read(server);
+    let all = status
+        .balancers
+        .iter()
+        .flat_map(|balancer| balancer.servers.iter().map(move |one| (balancer, one)));
+    all.filter(move |(_, known)| {
+        let both = wanted.zip(Endpoint::read(&known.address));
+        !known.emergency
+            && both.is_some_and(|(wanted, known)| {
+                wanted == known || (wanted.port.is_none() && wanted.address == known.address)
+            })
+    })
+}
+
+/// The ports of an address that may each have a drain of their own. A server that is down does not
+/// show whether it is drained.
+fn drained_ports(status: &Status, server: &str) -> BTreeSet<String> {
+    meant(status, server)
+        .filter(|(_, known)| known.state != ServerState::Up)
+        .map(|(_, known)| known.address.clone())
+        .filter(|address| address != server)
+        .collect()
+}
+
+/// Waits until the node's balancers show a drain or its end, and prints the server's states.
+fn confirm(client: &Client, server: &str, drained: bool) -> Result<(), Error> {
+    let is_old = |route: &Balancer, server: &Server| match drained {
+        true if route.proxy => server.state != ServerState::Drained,
+        true => server.state == ServerState::Up,
+        false => server.state == ServerState::Drained,
+    };
+    let status = client.watch(PATIENCE, |status| {
+        let status = status.ok_or("no node answers")?;
+        let waits = meant(&status, server)
+            .find(|(balancer, known)| is_old(balancer, known) && known.weight > 0)
+            .map(|(balancer, known)| {
+                format!("waiting for the change of {} in {}", known.address, balancer.name)
+            });
+        waits.map_or(Ok(status), Err)
+    })?;
+    let hint = "kodo balancer; a server that was drained without a port is enabled without one";
+    let status = status.map_err(|why| Error::refused(format!("gave up: {why}")).hint(hint))?;
+    let all = || meant(&status, server);
+    if drained && all().next().is_none() {
+        return Err(Error::refused(
+            "the drain is ordered, but no proxy runs on the node that answered",
+        )
+        .hint("kodo balancer, on the active node"));
+    }
+    print(&table(
+        all().map(|(balancer, server)| [vec![balancer.name.clone()], row(server)].concat()),
+    ))?;
+    for (balancer, _) in all().filter(|(balancer, _)| serves_nobody(balancer)) {
+        print(&format!("warning: {} has no server that takes clients\n", balancer.name))?;
+    }
+    Ok(())
+}
+
+/// Whether every server of a balancer is down or drained, the emergency server too.
+fn serves_nobody(balancer: &Balancer) -> bool {
+    balancer
+        .servers
+        .iter()
+        .all(|server| matches!(server.state, ServerState::Down | ServerState::Drained))
+}

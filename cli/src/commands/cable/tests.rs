@@ -1,0 +1,154 @@
+//! Trials of lines that are sound, noisy, cut or wired wrongly, in simulated time.
+
+use std::path::Path;
+
+use kodo_config::Cluster;
+use kodo_engine::surface::Effect;
+use kodo_engine::{BootId, Engine, Now};
+use kodo_netstack::serial;
+
+use super::trial::Trial;
+use super::verdict::{Report, Verdict};
+use super::*;
+
+const TIME: Duration = Duration::from_secs(5);
+const STEP: Duration = Duration::from_millis(5);
+
+/// A simulated wire: the bytes that come out, from the time and the bytes that go in.
+type Wire = fn(Duration, &[u8]) -> Vec<u8>;
+
+fn sound(_: Duration, bytes: &[u8]) -> Vec<u8> {
+    bytes.to_vec()
+}
+
+fn cut(_: Duration, _: &[u8]) -> Vec<u8> {
+    Vec::new()
+}
+
+/// Flips a bit in a short part of each second.
+fn noisy(now: Duration, bytes: &[u8]) -> Vec<u8> {
+    let mut bytes = bytes.to_vec();
+    if now.subsec_millis() < 50 {
+        bytes[20] ^= 4;
+    }
+    bytes
+}
+
+fn example() -> Cluster {
+    let root = Path::new(env!("CARGO_MANIFEST_DIR"));
+    loaded(&root.join("../image/examples/web.toml")).unwrap()
+}
+
+fn judged(trial: &Trial, now: Duration, cluster: Option<&Cluster>) -> Report {
+    let line = ("/dev/ttyUSB0".to_owned(), 115_200);
+    Report::new(line, trial, now, None, cluster)
+}
+
+/// Two laptops, the second of which starts later. Returns the verdict of each.
+fn both_ends(there: Wire, back: Wire) -> [Verdict; 2] {
+    let late = Duration::from_secs(7);
+    let mut ends = [Trial::new(1, 115_200, TIME), Trial::new(2, 115_200, TIME)];
+    let mut said = [None, None];
+    let mut now = Duration::ZERO;
+    while now < Duration::from_secs(60) && said.contains(&None) {
+        for (end, wire) in [(0, there), (1, back)] {
+            let start = [Duration::ZERO, late][end];
+            if now < start || said[end].is_some() {
+                continue;
+            }
+            let mut frames: Vec<_> = ends[end].next_frame(now - start).into_iter().collect();
+            if ends[end].is_over(now - start) {
+                said[end] = Some(judged(&ends[end], now - start, None).verdict);
+                frames = ends[end].farewells();
+            }
+            let other = 1 - end;
+            let began = [Duration::ZERO, late][other];
+            for frame in frames.iter().filter(|_| now >= began) {
+                let bytes = wire(now, frame);
+                if !bytes.is_empty() {
+                    ends[other].receive(now - began, &bytes);
+                }
+            }
+        }
+        now += STEP;
+    }
+    let at_last = |end: usize| judged(&ends[end], now, None).verdict;
+    [0, 1].map(|end| said[end].unwrap_or_else(|| at_last(end)))
+}
+
+#[test]
+fn both_ends_agree_on_a_line() {
+    assert_eq!(both_ends(sound, sound), [Verdict::Sound; 2]);
+    assert_eq!(both_ends(noisy, sound), [Verdict::Noisy; 2]);
+    assert_eq!(both_ends(sound, noisy), [Verdict::Noisy; 2]);
+    assert_eq!(both_ends(cut, cut), [Verdict::Silent; 2]);
+    assert_eq!(both_ends(sound, cut), [Verdict::Silent, Verdict::OneWay]);
+}
+
+#[test]
+fn a_loopback_plug_is_no_other_end() {
+    let mut trial = Trial::new(1, 9_600, TIME);
+    let mut now = Duration::ZERO;
+    while !trial.is_over(now) {
+        if let Some(frame) = trial.next_frame(now) {
+            trial.receive(now, &frame);
+        }
+        now += STEP;
+    }
+    assert_eq!(judged(&trial, now, None).verdict, Verdict::Loop);
+}
+
+#[test]
+fn a_login_prompt_is_shown() {
+    let mut trial = Trial::new(1, 115_200, TIME);
+    let mut now = Duration::ZERO;
+    while !trial.is_over(now) {
+        trial.receive(now, b"\r\nnode1 login: ");
+        now += Duration::from_secs(1);
+    }
+    let report = judged(&trial, now, None);
+    assert_eq!(report.verdict, Verdict::NoFrames);
+    assert!(report.text().contains("node1 login: "), "{}", report.text());
+}
+
+/// Receives the heartbeats of a node of the example on its serial line, without every `lost`th,
+/// until the trial is over.
+fn node(lost: usize) -> (Trial, Duration) {
+    let cluster = example();
+    let config = cluster.node("node1").unwrap().engine;
+    let serial = config.paths.iter().position(|path| &*path.name == "serial");
+    let mut engine = Engine::new(config, BootId(7), 1, Now::ZERO);
+    let (mut trial, mut now, mut sent) = (Trial::new(1, 115_200, TIME), Now::ZERO, 0);
+    while !trial.is_over(now) {
+        assert_eq!(trial.next_frame(now), None, "a node is not disturbed");
+        engine.handle_timer(now);
+        while let Some(effect) = engine.poll_effect() {
+            if let Effect::Send(path, frame) = effect
+                && Some(usize::from(path.0)) == serial
+            {
+                sent += 1;
+                if sent % lost != 0 {
+                    trial.receive(now, &serial::encode(&frame).unwrap());
+                }
+            }
+        }
+        now = engine.poll_deadline();
+    }
+    (trial, now)
+}
+
+#[test]
+fn a_nodes_heartbeats_are_known_and_counted() {
+    let (trial, now) = node(usize::MAX);
+    let without = judged(&trial, now, None);
+    assert_eq!(without.verdict, Verdict::SoundFromNode);
+    assert!(without.text().contains("node 1 of its cluster file, a heartbeat every 100 ms"));
+    let mut cluster = example();
+    let with = judged(&trial, now, Some(&cluster));
+    assert_eq!(with.verdict, Verdict::SoundFromNode);
+    assert!(with.text().contains("node1, a heartbeat every 100 ms, signed with the"));
+    cluster.keys[0].0[0] ^= 1;
+    assert_eq!(judged(&trial, now, Some(&cluster)).verdict, Verdict::OtherCluster);
+    let (trial, now) = node(7);
+    assert_eq!(judged(&trial, now, None).verdict, Verdict::Noisy);
+}

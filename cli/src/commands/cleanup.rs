@@ -1,0 +1,12 @@
+//! `kodo cleanup`: clears a group's failures and bans.
+
+use kodo_api::Order;
+
+use crate::cluster::access::Access;
+use crate::cluster::order;
+use crate::error::Error;
+
+pub(crate) fn run(group: String, access: &Access) -> Result<(), Error> {
+    let message = format!("the failures of {group} are cleared");
+    order::send(&access.any()?, &Order::Cleanup { group }, &message)
+}

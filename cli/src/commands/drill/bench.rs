@@ -1,0 +1,276 @@
+//! What all steps of `kodo drill all` share: orders, waits for health, and the judgement of outages.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use kodo_api::{self as api, GroupState, Health, Order, Prediction, Status};
+use kodo_config::Cluster;
+use kodo_config::cluster::SplitBrain;
+use kodo_config::explain::Outages;
+
+use super::Options;
+use super::probe::{Probe, Target};
+use super::report::{Outage, Report, Step, milliseconds};
+use crate::cluster::nodes::Node;
+use crate::output::terminal::say;
+use crate::wait;
+
+/// How long the cluster must stay healthy. It is longer than a probe's timeout.
+const STEADY: Duration = Duration::from_secs(3);
+/// The outage that still counts as none: one lost packet.
+const UNNOTICED: Duration = Duration::from_secs(1);
+
+/// The error is the cause, and what to do.
+pub(super) type Outcome<T = ()> = Result<T, String>;
+
+pub(super) struct Client {
+    pub(super) name: String,
+    pub(super) target: Target,
+    pub(super) promised: Outages,
+    pub(super) probe: Probe,
+}
+
+pub(super) struct Bench<'a> {
+    pub(super) asked: &'a Options,
+    pub(super) cluster: &'a Cluster,
+    /// In the order of the file, each with its status from before the test.
+    pub(super) nodes: &'a [Node],
+    pub(super) clients: Vec<Client>,
+    pub(super) report: Report,
+    pub(super) is_interrupted: &'static AtomicBool,
+}
+
+/// The outage that `kodo explain timing` promises for a planned move. `None` if clients must not
+/// notice the move at all.
+pub(super) fn planned(outages: &Outages) -> Option<Duration> {
+    (!outages.moves_unnoticed).then_some(Duration::ZERO)
+}
+
+pub(super) fn status(node: &Node) -> Outcome<Status> {
+    node.client.status().map_err(|_| format!("{} does not answer", node.name))
+}
+
+/// Sends an operator's command to a node.
+pub(super) fn order(node: &Node, order: &Order) -> Outcome {
+    node.client.order(order).map(drop).map_err(|failure| failure.to_string())
+}
+
+/// The name of the node that runs `group`, if any.
+fn holder<'s>(status: &'s Status, group: &str) -> Option<&'s String> {
+    status.groups.iter().find(|known| known.name == group)?.holder.as_ref()
+}
+
+impl Bench<'_> {
+    /// Prints progress. With `--json` it goes to standard error, so that the output stays valid
+    /// JSON.
+    pub(super) fn say(&self, text: &str) {
+        if self.asked.json { eprint!("{text}") } else { say(text) }
+    }
+
+    /// Polls `look` until it succeeds, and shows its error as the progress meanwhile. After
+    /// `patience`, fails with the message that `late` makes from the last error. Ctrl-C ends the
+    /// wait.
+    pub(super) fn wait<T>(
+        &self,
+        patience: Duration,
+        mut look: impl FnMut() -> Outcome<T>,
+        late: impl FnOnce(String) -> String,
+    ) -> Outcome<T> {
+        let is_watched = std::io::IsTerminal::is_terminal(&std::io::stderr());
+        let mut last = String::new();
+        let ended = wait::until(patience, || {
+            if self.is_interrupted.load(Ordering::Relaxed) {
+                return Ok(Err("the test was interrupted".to_owned()));
+            }
+            look().map(Ok).map_err(|state| {
+                last = state;
+                if is_watched { format!("{last:.70}") } else { wait::QUIETLY }
+            })
+        });
+        ended.map_err(|_| late(last))?
+    }
+
+    /// Polls `look` until it succeeds, for at most `--timeout`.
+    pub(super) fn expect<T>(&self, look: impl FnMut() -> Outcome<T>) -> Outcome<T> {
+        let timeout = self.asked.timeout;
+        self.wait(timeout, look, |state| {
+            format!("after {} s: {state}\n  try: kodo status, kodo log", timeout.as_secs())
+        })
+    }
+
+    /// Succeeds if every client has been answered since `time`. The error names a client that has
+    /// not.
+    pub(super) fn is_served_after(&self, time: Instant) -> Outcome {
+        let unserved = self.clients.iter().find(|client| !client.probe.is_answered_after(time));
+        unserved.map_or(Ok(()), |client| Err(format!("no answer to {}", client.target)))
+    }
+
+    /// Succeeds if all nodes are healthy and no group is starting or stopping. Also lifts
+    /// quarantines.
+    fn check_health(&self) -> Outcome {
+        self.nodes.iter().try_for_each(|node| {
+            let status = status(node)?;
+            // The crashes of this test are no reason for a quarantine.
+            if status.nodes.iter().any(|other| other.name == node.name && other.quarantined) {
+                order(node, &Order::Standby { node: node.name.clone(), on: false })?;
+            }
+            let moving = status
+                .groups
+                .iter()
+                .find(|group| matches!(group.state, GroupState::Starting | GroupState::Stopping));
+            match (status.health, moving) {
+                (Health::Healthy, None) => Ok(()),
+                (Health::Healthy, Some(group)) => {
+                    Err(format!("{} is {} on {}", group.name, group.state.word(), node.name))
+                }
+                (Health::Degraded, _) => Err(status.concerns.first().cloned().unwrap_or_default()),
+            }
+        })
+    }
+
+    /// Waits until all nodes have been healthy, and all clients served, for a while.
+    pub(super) fn settle(&self) -> Outcome {
+        let mut since = None;
+        self.expect(|| {
+            self.check_health().inspect_err(|_| since = None)?;
+            let since = *since.get_or_insert_with(Instant::now);
+            self.is_served_after(since)?;
+            (since.elapsed() >= STEADY)
+                .then_some(())
+                .ok_or_else(|| "the cluster is healthy".to_owned())
+        })
+    }
+
+    /// Runs one step of the test and adds it to the report: calls `action`, waits until the cluster
+    /// is healthy, and compares each client's outage with the one that `promised` selects. If that
+    /// is `None`, clients must not notice the step. `action` returns a remark for the report.
+    pub(super) fn step(
+        &mut self,
+        (node, name): (&Node, &str),
+        promised: impl Fn(&Outages) -> Option<Duration>,
+        action: impl FnOnce(&mut Self) -> Outcome<String>,
+    ) -> Outcome {
+        self.clients.iter().for_each(|client| client.probe.reset());
+        let remark = action(self).and_then(|remark| self.settle().map(|()| remark));
+        let bmcs = self
+            .cluster
+            .nodes
+            .iter()
+            .flat_map(|node| &node.fences)
+            .filter(|_| self.cluster.split_brain == SplitBrain::Fence);
+        let allowance =
+            self.asked.start_time + bmcs.map(|bmc| bmc.timeout).max().unwrap_or_default();
+        let (mut outages, mut excess) = (Vec::new(), None);
+        for client in &self.clients {
+            let (measured, promised) = (client.probe.outage(), promised(&client.promised));
+            let outage = Outage {
+                probe: client.name.clone(),
+                measured_ms: milliseconds(measured),
+                promised_ms: promised.map(milliseconds),
+            };
+            if measured > promised.map_or(UNNOTICED, |promised| promised + allowance) {
+                excess = Some(format!(
+                    "the clients waited too long. {}\n  try: `kodo timeline` shows where the time went; if the group needs it to start, pass --start-time",
+                    outage.text()
+                ));
+            }
+            outages.push(outage);
+        }
+        let failure = remark.as_ref().err().cloned().or(excess);
+        let step = Step {
+            node: node.name.clone(),
+            name: name.to_owned(),
+            outages,
+            remark: remark.unwrap_or_default(),
+            passed: failure.is_none(),
+        };
+        self.say(&step.text());
+        self.report.steps.push(step);
+        failure.map_or(Ok(()), Err)
+    }
+
+    /// Waits until a group is on a node.
+    fn await_move(&self, group: &str, node: &Node) -> Outcome {
+        self.expect(|| match holder(&status(node)?, group) == Some(&node.name) {
+            true => Ok(()),
+            false => Err(format!("{group} is not on {}", node.name)),
+        })
+    }
+
+    /// Whether the node's simulation predicts that a move starts `group` on `node`, and leaves no
+    /// group down. False if the group is already there.
+    fn can_move(&self, group: &str, node: &Node) -> Outcome<bool> {
+        let path = format!("{}?event=move&value={group}={}", api::SIMULATE, node.name);
+        let Prediction { refused, steps } =
+            node.client.get(&path).map_err(|failure| failure.to_string())?;
+        let arrives = steps
+            .iter()
+            .any(|step| step.action == "start" && step.group == group && step.node == node.name);
+        Ok(refused.is_none() && arrives && steps.iter().all(|step| step.action != "down"))
+    }
+
+    /// Moves every group that can move to `node`, as one step of the test. Clones stay.
+    pub(super) fn gather(&mut self, node: &Node) -> Outcome {
+        let (cluster, mut movable) = (self.cluster, Vec::new());
+        for group in cluster.groups.iter().filter(|group| group.clones.is_none()) {
+            movable.extend(self.can_move(&group.name, node)?.then_some(&group.name));
+        }
+        if movable.is_empty() {
+            return Ok(());
+        }
+        self.step((node, "planned move to it"), planned, |bench| {
+            for group in movable {
+                if bench.can_move(group, node)? {
+                    order(
+                        node,
+                        &Order::Move { group: group.clone(), node: node.name.clone(), once: true },
+                    )?;
+                    bench.await_move(group, node)?;
+                }
+            }
+            Ok(String::new())
+        })
+    }
+
+    /// Moves each group back to the node that ran it before the test, with its earlier preference.
+    pub(super) fn restore(&self) -> Outcome {
+        let was_interrupted = self.is_interrupted.swap(false, Ordering::Relaxed);
+        if was_interrupted {
+            self.say("waiting for health, to move the groups back; Ctrl-C twice more ends that\n");
+            self.settle()?;
+        }
+        // One group may have to make room for another, so all are ordered back before any is awaited.
+        let mut moves = Vec::new();
+        for group in self.nodes[0].status.groups.iter().filter(|group| group.clones.is_none()) {
+            let Some(home) =
+                self.nodes.iter().find(|node| group.holder.as_ref() == Some(&node.name))
+            else {
+                continue;
+            };
+            let wish = group.placement.as_ref().and_then(|facts| facts.prefer.as_ref());
+            let once = !wish.is_some_and(|wish| !wish.once && wish.node == home.name);
+            let ordered = status(home).and_then(|status| {
+                match once && holder(&status, &group.name) == Some(&home.name) {
+                    true => Ok(()),
+                    false => order(
+                        home,
+                        &Order::Move { group: group.name.clone(), node: home.name.clone(), once },
+                    ),
+                }
+            });
+            moves.push((&group.name, home, ordered));
+        }
+        let failures = Vec::from_iter(moves.into_iter().filter_map(|(group, home, ordered)| {
+            let why = ordered.and_then(|()| self.await_move(group, home)).err()?;
+            Some(format!(
+                "{group} is not moved back: {why}\n  try: later, `kodo move --once {group} {}`",
+                home.name
+            ))
+        }));
+        match failures.is_empty() {
+            true if self.report.steps.iter().all(|step| step.passed) => self.settle(),
+            true => Ok(()),
+            false => Err(failures.join("\n")),
+        }
+    }
+}

@@ -1,0 +1,12 @@
+//! `kodo enrol`: has each node store the cluster's keys in its firmware.
+
+use crate::cluster::access::Access;
+use crate::error::Error;
+use crate::output::terminal::print;
+
+pub(crate) fn run(access: &Access) -> Result<(), Error> {
+    access.each()?.try_for_each(|(node, named)| {
+        node.post::<()>(kodo_api::ENROL, b"")?;
+        print(&format!("{named} has stored the cluster's keys\n"))
+    })
+}

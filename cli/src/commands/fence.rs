@@ -1,0 +1,180 @@
+//! `kodo fence`: powers a node off or on through its BMCs.
+//!
+//! Owns the question before a machine goes off, and the report. [`kodo_fence`] talks to the
+//! controllers. No node takes part.
+
+use std::io::{self, IsTerminal as _};
+use std::path::PathBuf;
+
+use clap::{Args, ValueEnum};
+use kodo_fence::levels::{self, Order, Step};
+use kodo_fence::{Device, Error as FenceError, Permission, Power};
+use serde_json::{Value, json};
+
+use crate::error::{DONE, Error, REFUSED, UNKNOWN};
+use crate::local::cluster_file::{DEFAULT_FILE, loaded};
+use crate::output::terminal::{agrees, print, say};
+
+/// Arguments of `kodo fence`.
+#[derive(Debug, Args)]
+pub(crate) struct Fence {
+    /// The node's name in the cluster file.
+    node: String,
+    /// What to do with its power.
+    action: Action,
+    /// The cluster file, which names the BMCs and their passwords.
+    #[arg(long, value_name = "FILE", default_value = DEFAULT_FILE)]
+    file: PathBuf,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+    /// Print JSON instead.
+    #[arg(long)]
+    json: bool,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
+enum Action {
+    /// Query every BMC for the power state and the user's privilege. Changes nothing.
+    Status,
+    /// Power off at once, without a graceful shutdown.
+    Off,
+    /// Power on.
+    On,
+    /// Power off at once, then power on.
+    Reboot,
+}
+
+impl Action {
+    /// The order to the controllers, and the power that follows from it.
+    fn order(self) -> Option<(Order, Power)> {
+        match self {
+            Action::Status => None,
+            Action::Off => Some((Order::Off, Power::Off)),
+            Action::On => Some((Order::On, Power::On)),
+            Action::Reboot => Some((Order::Reboot, Power::On)),
+        }
+    }
+}
+
+pub(crate) fn run(asked: &Fence) -> Result<u8, Error> {
+    let cluster = loaded(&asked.file).map_err(Error::invalid_file)?;
+    let node = &asked.node;
+    let file = asked.file.display();
+    let Some(position) = cluster.node_by_name(node) else {
+        let names: Vec<&str> = cluster.nodes.iter().map(|node| &*node.name).collect();
+        let names = names.join(", ");
+        return Err(Error::usage(format!("{file} has no node {node}; it has {names}")));
+    };
+    let devices: Vec<Device> = cluster.nodes[position].fences.iter().map(Device::from).collect();
+    if devices.is_empty() {
+        return Err(Error::usage(format!(
+            "{file} has no BMC for {node}: add a `[[node.fence]]` below it"
+        )));
+    }
+    let Some((order, power)) = asked.action.order() else {
+        return status(asked, &devices);
+    };
+    eprintln!("cluster {}, from {file}", cluster.name);
+    if order != Order::On && !asked.yes {
+        confirm(node)?;
+    }
+    let mut steps = Vec::new();
+    let done = levels::carry_out(&devices, order, |level| {
+        if !asked.json {
+            level.iter().for_each(|step| say(&line(step)));
+        }
+        steps.extend_from_slice(level);
+    });
+    if asked.json {
+        report(node, &steps.iter().map(value).collect::<Vec<_>>(), done.then_some(power), done)?;
+    } else if done {
+        print(&format!("{node} is {power}\n"))?;
+    } else {
+        return Err(Error::refused(format!("no BMC confirms that {node} is {power}")).hint(
+            format!("kodo fence {node} status --file {file}, or the machine's own power button"),
+        ));
+    }
+    Ok(if done { DONE } else { REFUSED })
+}
+
+fn confirm(node: &str) -> Result<(), Error> {
+    if !io::stdin().is_terminal() {
+        let why = "without a terminal, `kodo fence` needs --yes; `status` changes nothing";
+        return Err(Error::usage(why));
+    }
+    let question = format!(
+        "{node} loses its power at once, and what it serves stops without warning.\n\
+         For a graceful shutdown use `kodo halt`. Power it off?"
+    );
+    match agrees(&question) {
+        true => Ok(()),
+        false => Err(Error::refused("nothing was changed")),
+    }
+}
+
+/// Prints the power state, and whether each BMC would obey a command.
+fn status(asked: &Fence, devices: &[Device]) -> Result<u8, Error> {
+    let node = &asked.node;
+    let (steps, permissions): (Vec<_>, Vec<_>) = levels::check(devices).into_iter().unzip();
+    let power = levels::power(&steps);
+    let code = match power {
+        None => UNKNOWN,
+        Some(_) if permissions.contains(&Permission::Denied) => REFUSED,
+        Some(_) => DONE,
+    };
+    let checked = steps.iter().zip(permissions);
+    if asked.json {
+        let with_permission = |(step, permission)| {
+            let mut value = value(step);
+            value["may_fence"] = match permission {
+                Permission::Unknown => Value::Null,
+                known => (known == Permission::Granted).into(),
+            };
+            value
+        };
+        report(node, &checked.map(with_permission).collect::<Vec<_>>(), power, code == DONE)?;
+        return Ok(code);
+    }
+    let mut text = String::new();
+    for (step, permission) in checked {
+        text += &line(step);
+        match permission {
+            _ if step.result.is_err() => {}
+            Permission::Granted => {}
+            Permission::Denied => text += &format!("  {}\n", FenceError::Forbidden),
+            Permission::Unknown => {
+                text += "  the BMC does not show this user's privileges: test them once with `reboot`\n";
+            }
+        }
+    }
+    let power = power.map_or("not known to be on or off".to_owned(), |power| power.to_string());
+    print(&format!("{text}{node} is {power}\n"))?;
+    Ok(code)
+}
+
+/// Prints the result as JSON.
+fn report(node: &str, steps: &[Value], power: Option<Power>, done: bool) -> Result<(), Error> {
+    let power = power.map(|power| power.to_string());
+    let whole = json!({ "node": node, "done": done, "power": power, "steps": steps });
+    print(&format!("{whole:#}\n"))
+}
+
+fn line(step: &Step<'_>) -> String {
+    let Step { device, result } = step;
+    let said = match result {
+        Ok(power) => power.to_string(),
+        Err(error) => format!("failed: {error}"),
+    };
+    format!("level {}, {device}: {said}\n", device.level)
+}
+
+fn value(step: &Step<'_>) -> Value {
+    let Step { device, result } = step;
+    json!({
+        "level": device.level,
+        "device": device.to_string(),
+        "power": result.as_ref().ok().map(ToString::to_string),
+        "error": result.as_ref().err().map(ToString::to_string),
+    })
+}

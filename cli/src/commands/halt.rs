@@ -1,0 +1,24 @@
+//! `kodo halt`: a graceful shutdown of one node.
+
+use kodo_api::{HaltKind, Order};
+
+use crate::cluster::access::Access;
+use crate::cluster::order;
+use crate::error::Error;
+
+/// The step after a graceful shutdown.
+#[derive(Clone, Copy, Debug, clap::Args)]
+#[group(required = true, multiple = false)]
+pub(crate) struct Halt {
+    /// Power the machine off.
+    #[arg(long)]
+    pub(crate) power_off: bool,
+    /// Reboot the machine.
+    #[arg(long)]
+    pub(crate) reboot: bool,
+}
+
+pub(crate) fn run(asked: Halt, access: &Access) -> Result<(), Error> {
+    let kind = if asked.reboot { HaltKind::Reboot } else { HaltKind::PowerOff };
+    order::send(&access.one()?, &Order::Halt { kind }, "the node is shutting down gracefully")
+}

@@ -1,0 +1,275 @@
+//! `kodo init`: writes an example cluster file with new secrets, or copies a built-in recipe.
+//!
+//! Never overwrites anything: either all files are created, or none.
+
+use std::collections::BTreeSet;
+use std::fs::{self, OpenOptions};
+use std::io::{self, Write as _};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use clap::Args;
+use itertools::Itertools as _;
+use kodo_config::secrets;
+use kodo_host_tools::lab::TOKEN_FILE;
+use kodo_sys::machine::random;
+
+use crate::error::Error;
+use crate::local::cluster_file::DEFAULT_FILE;
+use crate::local::file::SECRET_MODE;
+use crate::local::secret_files::{self, TOKEN_BYTES};
+use crate::output::terminal::say;
+
+/// The files of a directory of the source tree: paths and contents.
+type Embedded = &'static [(&'static str, &'static [u8])];
+
+const EXAMPLES: Embedded = include!(concat!(env!("OUT_DIR"), "/examples.rs"));
+const RECIPES: Embedded = include!(concat!(env!("OUT_DIR"), "/recipes.rs"));
+
+const TOKENS_FILE: &str = "operators.tokens";
+/// Outside the lab, tokens are encrypted.
+const TLS: &str =
+    "tls = \"required\"                # `kodo keygen --tls FILE` creates the certificates";
+/// The secrets of services in the examples. Each gets its own random value, in this order.
+const EXAMPLE_SECRETS: [&str; 3] = ["kodo-example-root", "kodo-example-key", "kodo-example"];
+/// The cluster file of an example that is a directory.
+const MAIN: &str = "/cluster.toml";
+/// Random bytes of a service's password.
+const PASSWORD_BYTES: usize = 16;
+
+/// Arguments of `kodo init`.
+#[derive(Debug, Args)]
+pub(crate) struct Init {
+    /// The new cluster file, by default cluster.toml. With --recipe: the new directory, by default
+    /// the recipe's name.
+    path: Option<PathBuf>,
+    /// The example to start from.
+    #[arg(long, value_name = "NAME", default_value = "servers")]
+    example: String,
+    /// Copy this built-in recipe instead, to adapt it.
+    #[arg(long, value_name = "NAME", conflicts_with = "example")]
+    recipe: Option<String>,
+    /// List the examples and recipes.
+    #[arg(long, conflicts_with_all = ["path", "example", "recipe"])]
+    list: bool,
+}
+
+/// A file to create.
+struct NewFile {
+    path: PathBuf,
+    mode: u32,
+    content: Vec<u8>,
+}
+
+pub(crate) fn run(asked: &Init, cluster_file: &Path) -> Result<(), Error> {
+    let path = asked.path.as_deref();
+    let report = match &asked.recipe {
+        _ if asked.list => Ok(list()),
+        Some(name) => recipe(name, path.unwrap_or(Path::new(name))),
+        None => example(&asked.example, path.unwrap_or(cluster_file)),
+    };
+    say(&report.map_err(Error::refused)?);
+    Ok(())
+}
+
+/// The name and text of each file whose path is a name and this suffix.
+fn named(files: Embedded, suffix: &str) -> Vec<(&'static str, &'static str)> {
+    let entry = |(path, content): &(&'static str, &'static [u8])| {
+        let name = path.strip_suffix(suffix).filter(|name| !name.contains('/'))?;
+        Some((name, str::from_utf8(content).ok()?))
+    };
+    files.iter().filter_map(entry).collect()
+}
+
+fn examples() -> Vec<(&'static str, &'static str)> {
+    named(EXAMPLES, ".toml").into_iter().chain(named(EXAMPLES, MAIN)).sorted().collect()
+}
+
+fn recipes() -> Vec<(&'static str, &'static str)> {
+    named(RECIPES, "/recipe.toml")
+}
+
+fn list() -> String {
+    let rows = |all: Vec<(&str, &str)>| -> String {
+        let row = |(name, text): (&str, &str)| {
+            let head = text.lines().map_while(|line| line.strip_prefix("# ")).join(" ");
+            let sentence = head.split(". ").next().unwrap_or("").trim_end_matches('.');
+            format!("  {name:<18} {sentence}\n")
+        };
+        all.into_iter().map(row).collect()
+    };
+    format!(
+        "Examples (kodo init --example NAME):\n{}\nRecipes (kodo init --recipe NAME):\n{}",
+        rows(examples()),
+        rows(recipes())
+    )
+}
+
+fn find<'a>(all: &[(&str, &'a str)], what: &str, name: &str) -> Result<&'a str, String> {
+    let found = all.iter().find(|(known, _)| *known == name).map(|(_, text)| *text);
+    let names = || all.iter().map(|(name, _)| name).join(", ");
+    found.ok_or_else(|| format!("there is no {what} `{name}`; choose one of: {}", names()))
+}
+
+fn recipe(name: &str, directory: &Path) -> Result<String, String> {
+    find(&recipes(), "recipe", name)?;
+    let file = |(path, content): &(&str, &[u8])| {
+        Some(NewFile {
+            path: directory.join(path.strip_prefix(name)?.strip_prefix('/')?),
+            mode: if content.starts_with(b"#!") { 0o755 } else { 0o644 },
+            content: content.to_vec(),
+        })
+    };
+    refuse_existing(directory)?;
+    create_all(&RECIPES.iter().filter_map(file).collect::<Vec<_>>())?;
+    // A name without a slash would mean the built-in recipe.
+    let value = Path::new(".").join(directory.strip_prefix(".").unwrap_or(directory));
+    Ok(format!(
+        "Copied the recipe {name} to {}. To use the copy, set in the `[[service]]`:\n\n    \
+         recipe = \"{}\"\n\nThe path is relative to the cluster file.\n",
+        directory.display(),
+        value.display()
+    ))
+}
+
+fn example(name: &str, path: &Path) -> Result<String, String> {
+    let mut text = with_secret_files(find(&examples(), "example", name)?);
+    if !text.contains("\n[filter]") {
+        text += "\n[filter]                        # drops what this file does not imply\n";
+    }
+    let files =
+        example_files(name, &text, path).map_err(|why| format!("nothing was written: {why}"))?;
+    create_all(&files)?;
+    // The certificates name the nodes' addresses, which the user has yet to enter.
+    let option = if path == Path::new(DEFAULT_FILE) {
+        String::new()
+    } else {
+        format!(" --cluster {}", path.display())
+    };
+    let out = if path.ends_with(DEFAULT_FILE) { "" } else { " --out DIR" };
+    let certificates = match text.contains(TLS) {
+        true => format!("  kodo keygen --tls{option}\n"),
+        false => String::new(),
+    };
+    let secret = files.iter().filter(|file| file.mode == SECRET_MODE);
+    let ignored = secret_files::ignore(
+        path,
+        &Vec::from_iter(secret.map(|file| secret_files::name(&file.path))),
+    );
+    let secrets = files[1..]
+        .iter()
+        .filter(|file| file.mode == SECRET_MODE)
+        .map(|file| file.path.display())
+        .join(", ");
+    let password = match files[0].mode {
+        SECRET_MODE => format!("{} contains a password, so it is a secret too.\n", path.display()),
+        _ => String::new(),
+    };
+    Ok(format!(
+        "Wrote {path} from the example {name}, and new secrets: {secrets}.\n\
+         {password}{ignored}\
+         To try it on this host: kodo lab{option}\n\
+         For real machines, enter their MAC and IP addresses, then run:\n\
+         {certificates}  kodo check{option}\n  kodo image{option}{out}\n",
+        path = path.display(),
+    ))
+}
+
+/// The cluster file, followed by the files that it names.
+fn example_files(name: &str, text: &str, path: &Path) -> io::Result<Vec<NewFile>> {
+    let secret = |name: &str, line: String| NewFile {
+        path: path.with_file_name(name),
+        mode: SECRET_MODE,
+        content: line.into_bytes(),
+    };
+    let mut passwords = Vec::new();
+    for published in EXAMPLE_SECRETS {
+        passwords.push((published, secrets::hex(&random::<PASSWORD_BYTES>()?)));
+    }
+    let with_passwords = |path: PathBuf, text: &str| {
+        let own = passwords.iter().fold(text.to_owned(), |text, (old, new)| text.replace(old, new));
+        let mode = if own == text { 0o644 } else { SECRET_MODE };
+        NewFile { path, mode, content: own.into_bytes() }
+    };
+    let mut files = vec![with_passwords(path.to_owned(), text)];
+    files.extend(EXAMPLES.iter().filter_map(|(file, content)| {
+        let relative = file.strip_prefix(name).filter(|rest| *rest != MAIN)?.strip_prefix('/')?;
+        Some(with_passwords(path.with_file_name(relative), str::from_utf8(content).ok()?))
+    }));
+    let table: toml::Table = text.parse().map_err(io::Error::other)?;
+    let value = |section: &str, key: &str| table.get(section)?.get(key)?.as_str();
+    for name in ["cluster", "witness"].into_iter().filter_map(|table| value(table, "key_file")) {
+        files.push(secret(name, secrets::hex(&random::<32>()?) + "\n"));
+    }
+    if let Some(name) = value("admin", "tokens_file") {
+        let token = secrets::hex(&random::<TOKEN_BYTES>()?);
+        files.push(secret(name, secrets::token_line("operator", &token)));
+        files.push(secret(TOKEN_FILE, token + "\n"));
+    }
+    Ok(files)
+}
+
+/// Replaces the published keys and tokens of an example, and the comments directly above them, by
+/// the names of files.
+fn with_secret_files(example: &str) -> String {
+    let has_token = example.lines().any(|line| line.starts_with("[[admin.token]]"));
+    let mut lines: Vec<String> = Vec::new();
+    let mut header = "";
+    for line in example.lines() {
+        if line.starts_with('[') {
+            header = line.split([' ', '#']).next().unwrap_or(line);
+        }
+        let is_key = line.starts_with("key = ");
+        if is_key || line.starts_with("[[admin.token]]") {
+            while lines.pop_if(|last| last.starts_with('#')).is_some() {}
+        }
+        match header {
+            _ if is_key => {
+                lines.push(format!("key_file = \"{}.key\"", header.trim_matches(['[', ']'])));
+            }
+            "[admin]" if line.starts_with("tls = ") => lines.push(TLS.to_owned()),
+            "[[admin.token]]" if line.is_empty() => header = "",
+            "[[admin.token]]" => {}
+            "[admin]" if has_token && line.starts_with('[') => {
+                lines.extend([line.to_owned(), format!("tokens_file = \"{TOKENS_FILE}\"")]);
+            }
+            _ => lines.push(line.to_owned()),
+        }
+    }
+    lines.join("\n") + "\n"
+}
+
+fn refuse_existing(path: &Path) -> Result<(), String> {
+    match path.symlink_metadata() {
+        Ok(_) => Err(format!(
+            "{} exists, so nothing was written; name a path in another directory",
+            path.display()
+        )),
+        Err(_) => Ok(()),
+    }
+}
+
+/// Creates all files with their directories. After a failure, removes the files that it created.
+fn create_all(files: &[NewFile]) -> Result<(), String> {
+    files.iter().try_for_each(|file| refuse_existing(&file.path))?;
+    let mut created = BTreeSet::new();
+    for file in files {
+        if let Err(error) = create(file, &mut created) {
+            created.iter().for_each(|path| drop(fs::remove_file(path)));
+            return Err(format!(
+                "cannot create {}: {error}; nothing was written",
+                file.path.display()
+            ));
+        }
+    }
+    Ok(())
+}
+
+fn create<'a>(file: &'a NewFile, created: &mut BTreeSet<&'a Path>) -> io::Result<()> {
+    file.path.parent().map_or(Ok(()), fs::create_dir_all)?;
+    let mut open =
+        OpenOptions::new().write(true).create_new(true).mode(file.mode).open(&file.path)?;
+    created.insert(&file.path);
+    open.write_all(&file.content)?;
+    open.sync_all()
+}

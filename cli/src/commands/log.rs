@@ -1,0 +1,177 @@
+//! `kodo log`: the events of all nodes, a service's output, or the kernel's log.
+
+use std::collections::HashMap;
+use std::thread::sleep;
+use std::time::Duration;
+
+use clap::Args;
+use kodo_api::{self as api, Level};
+
+use crate::cluster::access::Access;
+use crate::cluster::client::{Client, Failure};
+use crate::cluster::each::{answers, ask_all};
+use crate::cluster::events::events;
+use crate::error::Error;
+use crate::output::terminal::print;
+use crate::output::text::{log_line, printable, time_of_day};
+
+/// Pause between two requests with `--follow`.
+const FOLLOW: Duration = Duration::from_secs(1);
+/// Events that each of those requests asks for.
+const NEWEST: &str = "?limit=500";
+
+/// Arguments of `kodo log`.
+#[derive(Debug, Args)]
+pub(crate) struct Log {
+    /// Show only this many of the newest lines.
+    #[arg(short = 'n', long, value_name = "LINES")]
+    lines: Option<usize>,
+    /// Keep showing new lines until interrupted.
+    #[arg(short, long)]
+    follow: bool,
+    /// Show only lines that contain this text, in any case.
+    #[arg(long, value_name = "TEXT")]
+    grep: Option<String>,
+    /// Show only the lines of the node with this name.
+    #[arg(long, value_name = "NAME")]
+    from: Option<String>,
+    /// Show only warnings and alerts.
+    #[arg(long, conflicts_with_all = ["service", "kernel"])]
+    warnings: bool,
+    /// Show what this service wrote on the nodes named by --node, instead of events.
+    #[arg(long, value_name = "NAME", value_parser = name)]
+    service: Option<String>,
+    /// Show the kernel's log (dmesg) of the nodes named by --node, instead of events.
+    #[arg(long, conflicts_with = "service")]
+    kernel: bool,
+}
+
+fn name(text: &str) -> Result<String, &'static str> {
+    let plain = text.chars().all(|c| c.is_ascii_alphanumeric() || "-_.".contains(c));
+    plain.then(|| text.to_owned()).ok_or("a service's name has letters, digits, `-`, `_` and `.`")
+}
+
+struct Line {
+    /// Empty if the node's release does not say.
+    node: String,
+    is_warning: bool,
+    text: String,
+}
+
+/// Reads the lines that are new since its last call.
+struct Reader<'a> {
+    asked: &'a Log,
+    nodes: Vec<Client>,
+    /// The next number, by node and boot.
+    next: HashMap<(String, String), u64>,
+}
+
+pub(crate) fn run(asked: &Log, access: &Access) -> Result<(), Error> {
+    let nodes = access.each()?.map(|(node, _)| node).collect();
+    if let Some(name) = &asked.from {
+        let all: Vec<_> = access.any()?.status()?.nodes.into_iter().map(|node| node.name).collect();
+        if !all.contains(name) {
+            let all = all.join(", ");
+            return Err(Error::usage(format!("the cluster has no node {name:?}; it has {all}")));
+        }
+    }
+    let mut reader = Reader { asked, nodes, next: HashMap::new() };
+    let all = reader.read()?;
+    let skipped = asked.lines.map_or(0, |lines| all.len().saturating_sub(lines));
+    print(&all[skipped..].concat())?;
+    if !asked.follow {
+        return Ok(());
+    }
+    loop {
+        sleep(FOLLOW);
+        match reader.read() {
+            Ok(lines) => print(&lines.concat())?,
+            // The nodes may be rebooting. Wait for them, to show their first lines after the boot.
+            Err(Failure::Unreachable(_)) => {}
+            Err(failure) => return Err(failure.into()),
+        }
+    }
+}
+
+impl Reader<'_> {
+    fn read(&mut self) -> Result<Vec<String>, Failure> {
+        let Log { grep, from, warnings, service, kernel, .. } = self.asked;
+        let lines = match service {
+            Some(name) => self.output(&format!("{}?service={name}&", api::OUTPUT))?,
+            None if *kernel => self.output(&format!("{}?", api::KERNEL_LOG))?,
+            None => self.events()?,
+        };
+        let sought = grep.as_deref().unwrap_or_default().to_lowercase();
+        let is_wanted = |line: &Line| {
+            (line.is_warning || !warnings)
+                && from.as_ref().is_none_or(|name| line.node.is_empty() || *name == line.node)
+                && line.text.to_lowercase().contains(&sought)
+        };
+        Ok(lines.into_iter().filter(is_wanted).map(|line| printable(&line.text) + "\n").collect())
+    }
+
+    fn events(&mut self) -> Result<Vec<Line>, Failure> {
+        let query = if self.next.is_empty() { "" } else { NEWEST };
+        let Some(mut all) = events(&self.nodes, query)? else { return self.undated() };
+        let width = all.iter().map(|event| event.node.len()).max().unwrap_or(0);
+        let run = |event: &api::Event| (event.node.clone(), event.boot.clone());
+        all.retain(|event| self.next.get(&run(event)).is_none_or(|next| event.seq >= *next));
+        let line = |event: api::Event| {
+            let next = self.next.entry(run(&event)).or_default();
+            *next = (event.seq + 1).max(*next);
+            let (time, level) = (time_of_day(event.time_ms), event.level.word());
+            let text = format!("{time} {:<width$} {level:<5} {}", event.node, event.text);
+            Line { node: event.node, is_warning: event.level != Level::Info, text }
+        };
+        Ok(all.into_iter().map(line).collect())
+    }
+
+    /// The log of the first node that answers, in a release without events.
+    fn undated(&mut self) -> Result<Vec<Line>, Failure> {
+        let from = self.next.entry(Default::default()).or_default();
+        let mut all = Vec::new();
+        loop {
+            let path = format!("{}?from={from}", api::LOG);
+            let (mut pages, _) = answers(ask_all(&self.nodes, |node| node.get::<api::Log>(&path)))?;
+            let page = pages.swap_remove(0);
+            // After a reboot the log begins again.
+            let has_rebooted = page.next < *from;
+            *from = if has_rebooted { 0 } else { page.next };
+            if page.lines.is_empty() && !has_rebooted {
+                return Ok(all);
+            }
+            all.extend(page.lines.iter().map(|line| Line {
+                node: String::new(),
+                is_warning: line.level != Level::Info,
+                text: log_line(line),
+            }));
+        }
+    }
+
+    fn output(&mut self, path: &str) -> Result<Vec<Line>, Failure> {
+        let ask = |client: &Client| {
+            let status = client.status()?;
+            let own = status.nodes.into_iter().find(|node| node.name == status.node);
+            let run = (status.node, own.and_then(|node| node.boot).unwrap_or_default());
+            let after = self.next.get(&run).copied().unwrap_or(0);
+            let page: api::Output = client.get(&format!("{path}after={after}"))?;
+            // The numbers begin again when the node's API restarts.
+            Ok((run, if page.next < after { 0 } else { page.next }, page.lines))
+        };
+        let (pages, silent) = answers(ask_all(&self.nodes, ask))?;
+        if let (Some(Failure::Unreachable(silent)), true) = (silent, self.next.is_empty()) {
+            silent.iter().for_each(|(node, why)| eprintln!("kodo: no lines from {node}: {why}"));
+        }
+        let mut all = Vec::new();
+        for (run, next, lines) in pages {
+            all.extend(lines.into_iter().map(|line| (line.time_ms, run.0.clone(), line.text)));
+            self.next.insert(run, next);
+        }
+        all.sort_by_key(|(time, ..)| *time);
+        let line = |(time, node, text): (u64, String, String)| {
+            let text = format!("{} {node} {text}", time_of_day(time));
+            Line { node, is_warning: false, text }
+        };
+        Ok(all.into_iter().map(line).collect())
+    }
+}

@@ -1,0 +1,15 @@
+//! `kodo manage` and `kodo unmanage`: maintenance mode for one group.
+
+use kodo_api::Order;
+
+use crate::cluster::access::Access;
+use crate::cluster::order;
+use crate::error::Error;
+
+pub(crate) fn run(group: String, on: bool, access: &Access) -> Result<(), Error> {
+    let message = match on {
+        true => format!("{group} is managed again"),
+        false => format!("{group} is unmanaged: it is only monitored"),
+    };
+    order::send(&access.any()?, &Order::Manage { group, on }, &message)
+}

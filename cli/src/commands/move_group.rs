@@ -1,0 +1,45 @@
+//! `kodo move`: a planned move of a group.
+
+use std::time::Duration;
+
+use kodo_api::{ClusterRole, Order};
+
+use crate::cluster::access::Access;
+use crate::cluster::client::Client;
+use crate::cluster::order;
+use crate::error::Error;
+use crate::output::terminal::print;
+
+/// Time for a large connection table to reach another node.
+const TABLE: Duration = Duration::from_secs(30);
+
+pub(crate) fn run(group: String, node: String, once: bool, access: &Access) -> Result<(), Error> {
+    let message = format!("{group} moves to {node}{}", if once { ", this once" } else { "" });
+    let client = access.any()?;
+    await_connection_sync(&client, &group, &node)?;
+    order::send(&client, &Order::Move { group, node, once }, &message)
+}
+
+/// Before `group` moves to `node`, waits until that node has the group's balanced and forwarded
+/// connections. Prints a warning if it still lacks some after the timeout.
+fn await_connection_sync(client: &Client, group: &str, node: &str) -> Result<(), Error> {
+    let waited = client.watch(TABLE, |status| {
+        let Some(status) = status else { return Ok(()) };
+        if status.forwarded.as_ref().is_some_and(|forwarded| forwarded.group == group)
+            && let Some(gap) = status.forwarded_gap(node)
+        {
+            return Err(gap);
+        }
+        let is_balanced =
+            status.balancers.iter().any(|balancer| !balancer.proxy && balancer.group == group);
+        let target = status
+            .nodes
+            .iter()
+            .find(|member| member.name == node && member.role != ClusterRole::Dead);
+        target
+            .filter(|_| is_balanced)
+            .and_then(|target| status.table_gap(target))
+            .map_or(Ok(()), Err)
+    })?;
+    waited.or_else(|why| print(&format!("warning: {why}. So does this move\n")))
+}

@@ -1,0 +1,99 @@
+//! The sealed exchange of `kodo run` with one node.
+
+use std::io::{self, Read as _};
+use std::sync::mpsc::{Receiver, sync_channel};
+use std::time::{Duration, Instant};
+
+use kodo_api::RUN;
+use kodo_engine::Key;
+use kodo_sealed::run::{Event, PIECE, Request};
+use kodo_sys::machine::random;
+
+use crate::cluster::client::{Client, Failure, Stream};
+use crate::error::Error;
+
+/// A request without an answer is repeated for so long, after such pauses.
+const PATIENCE: Duration = Duration::from_secs(60);
+const PAUSE: Duration = Duration::from_millis(200);
+/// Bytes of one read of the standard input.
+const READ: usize = 64 << 10;
+
+pub(super) struct Requests {
+    pub(super) client: Client,
+    key: Key,
+    serial: u64,
+}
+
+/// Dropping it ends the session.
+pub(super) struct Events {
+    stream: Stream,
+    key: Key,
+    serial: u64,
+}
+
+fn local(error: impl std::fmt::Display) -> Error {
+    Error::refused(error)
+}
+
+pub(super) fn open(client: Client, key: &Key) -> Result<(Requests, Events), Error> {
+    let serial = u64::from_le_bytes(random().map_err(local)?);
+    let sealed = Request::Open(serial).seal(key, 0, random().map_err(local)?).map_err(local)?;
+    let mut events =
+        Events { stream: client.stream("POST", RUN, sealed)?, key: key.clone(), serial };
+    match events.receive() {
+        Ok(Event::Opened(serial)) => Ok((Requests { client, key: key.clone(), serial }, events)),
+        _ => Err(Error::unknown("nothing was run: the node's answer is damaged or incomplete")),
+    }
+}
+
+impl Events {
+    pub(super) fn receive(&mut self) -> io::Result<Event> {
+        let event = Event::read(&mut self.stream, &self.key, self.serial);
+        self.serial = self.serial.wrapping_add(1);
+        event
+    }
+}
+
+impl Requests {
+    /// The node carries a repeated request out once.
+    pub(super) fn send(&mut self, request: &Request) -> Result<(), Error> {
+        let sealed =
+            request.seal(&self.key, self.serial, random().map_err(local)?).map_err(local)?;
+        self.serial = self.serial.wrapping_add(1);
+        let began = Instant::now();
+        loop {
+            match self.client.bytes("POST", RUN, &sealed) {
+                Err(Failure::Uncertain(..) | Failure::Unreachable(_))
+                    if began.elapsed() < PATIENCE =>
+                {
+                    std::thread::sleep(PAUSE);
+                }
+                answer => return Ok(answer.map(drop)?),
+            }
+        }
+    }
+
+    /// Sends the standard input that has arrived, each time the node wants more.
+    pub(super) fn send_input(mut self, wanted: &Receiver<()>) -> Result<(), Error> {
+        let (sender, reads) = sync_channel(PIECE / READ);
+        std::thread::spawn(move || {
+            let mut buffer = vec![0; READ];
+            loop {
+                let read = io::stdin().read(&mut buffer);
+                if matches!(read, Ok(0))
+                    || sender.send(read.map(|length| buffer[..length].to_vec())).is_err()
+                {
+                    return;
+                }
+            }
+        });
+        for () in wanted {
+            let arrived = reads.iter().take(1).chain(reads.try_iter()).take(PIECE / READ);
+            let piece = arrived
+                .collect::<io::Result<Vec<_>>>()
+                .map_err(|error| local(format!("cannot read the input: {error}")))?;
+            self.send(&Request::Input(piece.concat()))?;
+        }
+        Ok(())
+    }
+}

@@ -1,0 +1,114 @@
+//! `kodo schema`: the JSON Schema of the cluster file. The parser gives the keys, their types and
+//! their descriptions.
+
+use kodo_config::keys::{self, Form, Key};
+use serde_json::{Value, json};
+
+use crate::error::Error;
+use crate::output::terminal::print;
+
+/// Tables that have the keys of `[balancer.probe]`.
+const PROBES: [&str; 2] = ["[balancer.server.probe]", "[proxy.route.probe]"];
+
+pub(crate) fn run() -> Result<(), Error> {
+    print(&format!("{:#}\n", schema()))
+}
+
+fn object() -> Value {
+    json!({"type": "object", "additionalProperties": false, "properties": {}})
+}
+
+fn schema() -> Value {
+    let mut root = object();
+    root["$schema"] = "http://json-schema.org/draft-07/schema#".into();
+    root["title"] = "kodo cluster file".into();
+    root["required"] = json!(["schema", "cluster"]);
+    root["properties"]["schema"] =
+        json!({"const": 1, "description": "The version of the file format."});
+    let all = keys::all();
+    for key in &all {
+        add(table(&mut root, key.header), key);
+    }
+    for header in PROBES {
+        for key in all.iter().filter(|key| key.header == "[balancer.probe]") {
+            add(table(&mut root, header), key);
+        }
+    }
+    root
+}
+
+/// The schema of the table with this header. Creates it if its parent exists.
+fn table<'s>(root: &'s mut Value, header: &str) -> &'s mut Value {
+    header.trim_matches(['[', ']']).split('.').fold(root, |parent, name| {
+        let own = &mut parent["properties"][name];
+        if own.is_null() {
+            let is_list = header.starts_with("[[");
+            *own = if is_list { json!({"type": "array", "items": object()}) } else { object() };
+        }
+        if own["type"] == "array" { &mut own["items"] } else { own }
+    })
+}
+
+fn add(table: &mut Value, key: &Key) {
+    let form = |form: &Form| match form {
+        Form::String if !key.choices.is_empty() => json!({"type": "string", "enum": key.choices}),
+        Form::String => json!({"type": "string"}),
+        Form::Integer => json!({"type": "integer"}),
+        Form::Boolean => json!({"type": "boolean"}),
+        Form::Strings => json!({"type": "array", "items": {"type": "string"}}),
+        Form::Integers => json!({"type": "array", "items": {"type": ["integer", "string"]}}),
+        Form::Map => json!({"type": "object"}),
+    };
+    let mut own = match &key.forms[..] {
+        [only] => form(only),
+        several => json!({"anyOf": Vec::from_iter(several.iter().map(form))}),
+    };
+    own["description"] = description(key).into();
+    if key.is_required {
+        match table["required"].as_array_mut() {
+            Some(required) => required.push(key.name.into()),
+            None => table["required"] = json!([key.name]),
+        }
+    }
+    table["properties"][key.name] = own.clone();
+    // Without quotes, the dots in a sysctl's name make nested tables.
+    if let Some((path, last)) = key.name.rsplit_once('.') {
+        self::table(table, path)["properties"][last] = own;
+    }
+}
+
+/// The meaning and the default.
+fn description(Key { description, .. }: &Key) -> String {
+    let default = description.default.as_ref().map(|default| format!(" Default: {default}."));
+    without_links(&format!("{}{}", description.meaning, default.unwrap_or_default()))
+}
+
+/// Replaces each Markdown link by its text.
+fn without_links(text: &str) -> String {
+    let Some((before, after)) = text.split_once("](") else { return text.to_owned() };
+    // A label may contain brackets itself, as in [`[timing]`](#timing).
+    let is_balanced = |label: &str| label.matches('[').count() == label.matches(']').count();
+    let mut splits = before.rmatch_indices('[').map(|(at, _)| (&before[..at], &before[at + 1..]));
+    let (start, label) = splits.find(|(_, label)| is_balanced(label)).unwrap_or((before, ""));
+    let rest = after.split_once(')').map_or("", |(_, rest)| rest);
+    format!("{start}{label}{}", without_links(rest))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn links_become_their_text() {
+        assert_eq!(without_links("[a] in [`[timing]`](#timing), [b](c)"), "[a] in `[timing]`, b");
+    }
+
+    #[test]
+    fn choices_and_required_keys_come_from_the_parser() {
+        let schema = schema();
+        let nic = &schema["properties"]["node"]["items"]["properties"]["nic"]["items"];
+        assert_eq!(nic["required"], json!(["role"]));
+        assert_eq!(nic["properties"]["role"]["enum"], json!(["lan", "crossover", "management"]));
+        assert_eq!(nic["properties"]["forward"]["type"], "boolean");
+    }
+}

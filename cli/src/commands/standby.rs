@@ -1,0 +1,12 @@
+//! `kodo standby` and `kodo online`: whether a node may run groups.
+
+use kodo_api::Order;
+
+use crate::cluster::access::Access;
+use crate::cluster::order;
+use crate::error::Error;
+
+pub(crate) fn run(node: String, on: bool, access: &Access) -> Result<(), Error> {
+    let message = format!("{node} is {}", if on { "on standby" } else { "online" });
+    order::send(&access.any()?, &Order::Standby { node, on }, &message)
+}

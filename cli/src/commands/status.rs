@@ -1,0 +1,105 @@
+//! `kodo status`, for a person, for a program, or as a Nagios plugin.
+
+use std::io::{self, IsTerminal as _};
+use std::thread::sleep;
+use std::time::Duration;
+
+use clap::Args;
+use kodo_api::{Health, OVERVIEW, Overview, Status, nagios};
+
+use crate::cluster::access::Access;
+use crate::cluster::client::{Client, Failure};
+use crate::error::{DONE, Error, Kind, REFUSED};
+use crate::output::status::{Detail, render_status};
+use crate::output::terminal::{print, say};
+
+/// Pause between two pictures of `--watch`.
+const WATCH: Duration = Duration::from_secs(1);
+
+/// Arguments of `kodo status`.
+#[derive(Debug, Args)]
+
+pub(crate) struct Arguments {
+    /// Print the API's JSON instead.
+    #[arg(long, group = "form")]
+    json: bool,
+    /// Show the status every second, until interrupted.
+    #[arg(short, long, group = "form")]
+    watch: bool,
+    /// Print one line, and exit as a Nagios plugin: 0 healthy, 1 degraded, 2 a problem is critical
+    /// or no node answers, 3 unknown.
+    #[arg(long, group = "form")]
+    nagios: bool,
+    /// Also show release, time, watchdog, view number and counters.
+    #[arg(short, long)]
+    verbose: bool,
+}
+
+pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<u8, Error> {
+    if asked.nagios {
+        let (code, line) = nagios(read(access));
+        say(&format!(
+            "KODO {}: {line}\n",
+            ["OK", "WARNING", "CRITICAL", "UNKNOWN"][usize::from(code)]
+        ));
+        return Ok(code);
+    }
+    if asked.watch {
+        return watch(asked, access);
+    }
+    // A refusal says nothing about the cluster's health.
+    let (client, status) =
+        read(access)?.map_err(|failure| Error::from(failure).with_kind(Kind::Unknown))?;
+    print(&match asked.json {
+        true => serde_json::to_string_pretty(&status).unwrap_or_default() + "\n",
+        false => render(&status, &client, asked),
+    })?;
+    Ok(match status.health {
+        Health::Healthy => DONE,
+        Health::Degraded => REFUSED,
+    })
+}
+
+/// The first node that answers, and its status.
+type Answer = Result<(Client, Status), Failure>;
+
+fn read(access: &Access) -> Result<Answer, Error> {
+    let client = access.any()?;
+    let others = access.each()?.filter_map(|(client, _)| client.status().ok());
+    Ok(client.locate().map(|(address, status)| {
+        (client.only(address), status.with_severities().checked_with(others))
+    }))
+}
+
+fn render(status: &Status, client: &Client, asked: &Arguments) -> String {
+    // Without the overview, only the groups' addresses are missing.
+    let overview =
+        (!status.groups.is_empty()).then(|| client.get::<Overview>(OVERVIEW).ok()).flatten();
+    let members = overview.map(|overview| overview.members).unwrap_or_default();
+    render_status(status, &members, if asked.verbose { Detail::Verbose } else { Detail::Brief })
+}
+
+fn watch(asked: &Arguments, access: &Access) -> Result<u8, Error> {
+    let clear = if io::stdout().is_terminal() { "\x1b[H\x1b[2J" } else { "\n" };
+    loop {
+        let picture = match read(access)? {
+            Ok((client, status)) => render(&status, &client, asked),
+            Err(failure @ Failure::Unreachable(_)) => format!("UNKNOWN: {failure}\n"),
+            Err(failure) => return Err(failure.into()),
+        };
+        print(&format!("{clear}{picture}"))?;
+        sleep(WATCH);
+    }
+}
+
+/// The exit code, and the text with its performance data.
+fn nagios(read: Result<Answer, Error>) -> (u8, String) {
+    match read {
+        Ok(Ok((_, status))) => nagios::result(&status),
+        Ok(Err(failure @ Failure::Unreachable(_))) if !failure.is_wrong_authority() => {
+            (2, nagios::line(&failure.to_string()))
+        }
+        Ok(Err(failure)) => (3, nagios::line(&failure.to_string())),
+        Err(error) => (3, nagios::line(&error.to_string())),
+    }
+}

@@ -1,0 +1,39 @@
+//! `kodo takeover-anyway`: the operator confirms that the silent nodes are off.
+
+use std::io::{self, IsTerminal as _};
+
+use kodo_api::Order;
+
+use crate::cluster::access::Access;
+use crate::cluster::order;
+use crate::error::Error;
+use crate::output::terminal::agrees;
+
+pub(crate) fn run(yes: bool, access: &Access) -> Result<(), Error> {
+    // In a partition, the first node that answers may be on the wrong side.
+    if access.node.is_empty() {
+        return Err(Error::usage("takeover-anyway needs the node that is to take over")
+            .hint("kodo takeover-anyway --node NAME"));
+    }
+    let client = access.any()?;
+    if !yes {
+        confirm_takeover()?;
+    }
+    let message =
+        "the silent nodes are declared dead; `kodo status` shows whether the groups start";
+    order::send(&client, &Order::TakeoverAnyway, message)
+}
+
+fn confirm_takeover() -> Result<(), Error> {
+    let why = if !io::stdin().is_terminal() {
+        "takeover-anyway needs --yes when there is no terminal"
+    } else if agrees(
+        "If the silent node still runs, both nodes will own the address and the data.\n\
+         Is its power off?",
+    ) {
+        return Ok(());
+    } else {
+        "nothing was done"
+    };
+    Err(Error::usage(why))
+}

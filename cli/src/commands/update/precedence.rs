@@ -1,0 +1,185 @@
+//! Reports which configuration the nodes run after an update: the image's, or the applied one.
+//!
+//! A stored update belongs to the cluster file and `files` of the image on which it was applied. It
+//! wins on every image that has those, and any other image replaces it.
+
+use std::collections::BTreeMap;
+
+use kodo_api::{self as api, ActiveConfiguration, FileRead, ServiceRoot, Status};
+use kodo_config::files::{self, Listing, is_certificate};
+use kodo_config::words::and;
+use kodo_config::{Bundle, Cluster};
+use kodo_engine::Key;
+use kodo_sealed::bundle::whole;
+use kodo_sealed::manifest::{AnyUpdate, Manifest};
+use kodo_sealed::root::{self, Roots};
+use kodo_sys::machine::random;
+use kodo_tls::Validity;
+
+use super::image::{CLUSTER_FILE, Files, carried};
+use crate::cluster::client::Client;
+
+/// The cluster file and the services' files of an image.
+pub(super) struct Configuration {
+    bundle: Bundle,
+    listings: BTreeMap<String, Listing>,
+    roots: Roots,
+    /// What a node reports that runs it.
+    active: ActiveConfiguration,
+}
+
+impl Configuration {
+    /// Reads the configuration in an image. `None` if this release cannot read its cluster file.
+    pub(super) fn of(image: &Files, keys: &[Key]) -> Option<Configuration> {
+        let load = |secret, path: &str| carried(image, keys, secret, path);
+        let text = str::from_utf8(image.get(CLUSTER_FILE)?).ok()?;
+        let (bundle, cluster) = Cluster::gather(CLUSTER_FILE, text, &load).ok()?;
+        let listing = |name: &String| {
+            let bytes = image.get(&format!("{}/{name}", &files::DIRECTORY[1..]))?;
+            Some((name.clone(), Listing::from_bytes(bytes)?))
+        };
+        let listings: BTreeMap<String, Listing> =
+            cluster.services.iter().filter_map(|service| listing(&service.name)).collect();
+        let digests: files::Digests =
+            listings.iter().map(|(name, listing)| (name.clone(), listing.digest)).collect();
+        let active = ActiveConfiguration {
+            file: api::hash(cluster.file_hash()),
+            image: api::hash(files::image(cluster.file_hash(), &digests)),
+            number: 0,
+            files: digests.into_iter().map(|(name, digest)| (name, api::hash(digest))).collect(),
+            applied: None,
+            roots: None,
+        };
+        let root = |name: &String| {
+            Some((name.clone(), whole(image.get(&format!("{}/{name}", &root::DIRECTORY[1..]))?)?))
+        };
+        let roots = cluster.services.iter().filter_map(|service| root(&service.name)).collect();
+        Some(Configuration { bundle, listings, roots, active })
+    }
+
+    /// A note that names the nodes on which an applied configuration overrides the image's. Empty
+    /// if there are none. `is_installed` only selects the tense.
+    pub(super) fn overridden(&self, statuses: &[&Status], is_installed: bool) -> String {
+        let wins = |status: &&&Status| {
+            applied(status).is_some_and(|active| {
+                // Only a node that runs the image knows whether a deployed root stays.
+                let is_deployed = is_installed && deployed(active).next().is_some();
+                self.keeps(active)
+                    && (is_deployed
+                        || (&active.file, &active.files) != (&self.active.file, &self.active.files))
+            })
+        };
+        let nodes = Vec::from_iter(statuses.iter().filter(wins));
+        let Some(file) = nodes.first().map(|status| &status.file) else { return String::new() };
+        let names = and(&Vec::from_iter(nodes.iter().map(|status| &status.node)));
+        let (verb, when) =
+            if is_installed { ("is", "") } else { ("will be", " after this update") };
+        format!(
+            "note: the image's configuration {verb} overridden on {names} by the last `kodo apply` \
+             (file {file}), which was made on an image with the same cluster file and `files`\n  \
+             try: to run the image's cluster file, `kodo apply` it{when}\n"
+        )
+    }
+
+    /// A note that lists the settings from `kodo apply` that the image will replace on a node.
+    /// `None` if nothing changes.
+    pub(super) fn replaces(&self, client: &Client, status: &Status, key: &Key) -> Option<String> {
+        let active = applied(status)?;
+        let compared =
+            if self.keeps(active) { Some(Vec::new()) } else { self.compare(client, active, key) };
+        let mut changes = match compared {
+            Some(changes) => changes,
+            // An older node cannot compare.
+            None if active.file != self.active.file => vec![format!(
+                "the cluster file, with its tokens and certificates: {} -> {}",
+                active.file, self.active.file
+            )],
+            None if active.files != self.active.files => vec!["the services' files".to_owned()],
+            None => Vec::new(),
+        };
+        let is_other = |(name, root): &(&String, &ServiceRoot)| {
+            self.roots.get(*name).is_none_or(|own| api::hash(own.source) != root.source)
+        };
+        changes.extend(deployed(active).filter(is_other).map(|(name, _)| {
+            format!("service {name}: the image has another version than was deployed")
+        }));
+        let lines: String = changes.iter().map(|change| format!("  {change}\n")).collect();
+        (!changes.is_empty()).then(|| {
+            format!(
+                "note: the image replaces what `kodo apply` gave the nodes. This changes:\n{lines}  \
+                 try: if that is not meant, press Ctrl-C, and build the image from the current files; \
+                 for a rollback, with --lock and the old kodo.lock\n"
+            )
+        })
+    }
+
+    /// Whether a node with this image still runs an applied update. A release without deploys cannot read one
+    /// that has roots.
+    fn keeps(&self, active: &ActiveConfiguration) -> bool {
+        active.image == self.active.image
+            && deployed(active).all(|(name, _)| self.roots.contains_key(name))
+    }
+
+    /// Asks a node how this configuration differs from its `active` one. `None` if the request
+    /// fails.
+    fn compare(
+        &self,
+        client: &Client,
+        active: &ActiveConfiguration,
+        key: &Key,
+    ) -> Option<Vec<String>> {
+        let update = AnyUpdate::Listed(Manifest {
+            number: active.number,
+            bundle: self.bundle.clone(),
+            key: Key(random().ok()?),
+            listings: self.listings.clone(),
+            roots: BTreeMap::new(),
+        });
+        let running = u64::from_str_radix(&active.file, 16).ok()?;
+        let sealed = update.seal(key, &[running], random().ok()?).ok()?;
+        client.post::<FileRead>(api::IMAGE_DIFF, &sealed).ok().map(|read| read.changes)
+    }
+}
+
+fn deployed(active: &ActiveConfiguration) -> impl Iterator<Item = (&String, &ServiceRoot)> {
+    active.roots.iter().flatten().filter(|(_, root)| root.deployed.is_some())
+}
+
+/// A node's configuration, if it comes from `kodo apply`.
+fn applied(status: &Status) -> Option<&ActiveConfiguration> {
+    status.active.as_ref().filter(|active| active.number > 0)
+}
+
+/// A warning line for each certificate in the `files` of an image's services that has expired or
+/// expires soon.
+pub(super) fn certificate_expiry_warnings(image: &Files) -> String {
+    let mut warnings = String::new();
+    for (service, listing) in service_listings(image) {
+        for entry in listing.entries.iter().filter(|entry| is_certificate(&entry.path)) {
+            let validity = service_file(image, service, entry)
+                .and_then(|pem| Validity::of_pem(&String::from_utf8_lossy(pem)));
+            let name = format!("{} of service {service} in the image", entry.path);
+            let warning =
+                validity.and_then(|validity| kodo_image::certificates::expiry(&name, validity));
+            warnings.extend(warning.map(|warning| format!("warning: {warning}\n")));
+        }
+    }
+    warnings
+}
+
+/// The listings of `files` in an image, each with the name of its service.
+fn service_listings(image: &Files) -> impl Iterator<Item = (&str, Listing)> {
+    image.iter().filter_map(|(path, bytes)| {
+        let service = path.strip_prefix(&files::DIRECTORY[1..])?.strip_prefix('/')?;
+        Some((service, Listing::from_bytes(bytes)?))
+    })
+}
+
+/// The content of a file in a service's listing. Its listed path is relative to a directory in the
+/// service's root, so this takes the first file in that root whose path ends with the listed one.
+fn service_file<'a>(image: &'a Files, service: &str, entry: &files::Entry) -> Option<&'a [u8]> {
+    let (root, end) = (format!("srv/{service}/"), format!("/{}", entry.path));
+    let (_, bytes) =
+        image.iter().find(|(path, _)| path.starts_with(&root) && path.ends_with(&end))?;
+    Some(bytes.as_slice())
+}

@@ -1,0 +1,189 @@
+//! `kodo volume`: shows a volume as each node has it, and sends an action to the nodes that it
+//! concerns. The nodes decide whether it is safe.
+
+mod archive;
+
+use std::io::{self, IsTerminal as _};
+
+use clap::ValueEnum;
+use clap::builder::PossibleValue;
+use kodo_api::{CopyState, Direction, VOLUME, Volume, VolumeAction, VolumeKind};
+
+use crate::cluster::access::Access;
+use crate::cluster::client::Client;
+use crate::error::Error;
+use crate::output::table::table;
+use crate::output::terminal::{agrees, print};
+use crate::output::volume::row;
+
+pub(crate) const EXAMPLES: &str = "\
+Back up a volume, and restore it to this or another cluster:
+  kodo volume data export backup.tar --stop
+  kodo volume data import backup.tar
+
+With compression:
+  kodo volume data export - --stop | zstd > backup.tar.zst
+  zstd -dc backup.tar.zst | kodo volume data import - --yes";
+
+#[derive(Debug, clap::Args)]
+pub(crate) struct Arguments {
+    /// The volume's name in the cluster file.
+    volume: String,
+    /// Without an action, the state of the volume is shown.
+    pub(crate) action: Option<Action>,
+    /// The node whose replica is discarded or vouched for; or the archive, `-` for a pipe.
+    #[arg(value_name = "NODE|FILE", required_if_eq_any = [("action", "discard"), ("action", "vouch"), ("action", "export"), ("action", "import")])]
+    target: Option<String>,
+    /// Stop the volume's services during the export, so that the archive is consistent.
+    #[arg(long)]
+    stop: bool,
+    /// Do not ask for confirmation.
+    #[arg(long)]
+    yes: bool,
+}
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Action {
+    Order(VolumeAction),
+    Transfer(Direction),
+}
+
+impl ValueEnum for Action {
+    fn value_variants<'a>() -> &'a [Action] {
+        &[
+            Action::Order(VolumeAction::Compare),
+            Action::Order(VolumeAction::Grow),
+            Action::Order(VolumeAction::Discard),
+            Action::Order(VolumeAction::Vouch),
+            Action::Transfer(Direction::Export),
+            Action::Transfer(Direction::Import),
+        ]
+    }
+
+    fn to_possible_value(&self) -> Option<PossibleValue> {
+        let (name, help) = match self {
+            Action::Order(order) => return order.to_possible_value(),
+            Action::Transfer(Direction::Export) => {
+                ("export", "Write the volume's files to a new tar archive FILE")
+            }
+            Action::Transfer(Direction::Import) => (
+                "import",
+                "Replace all files of the volume with those of the tar archive FILE, and restart its services",
+            ),
+        };
+        Some(PossibleValue::new(name).help(help))
+    }
+}
+
+/// The volume on one node.
+struct Found {
+    client: Client,
+    node: String,
+    volume: Volume,
+}
+
+pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
+    let name = &asked.volume;
+    let (mut found, is_complete) = find(name, access.each()?)?;
+    let action = match asked.action {
+        Some(Action::Transfer(direction)) => {
+            return archive::run(asked, access.file(), direction, &found, is_complete);
+        }
+        Some(Action::Order(action)) => Some(action),
+        None => None,
+    };
+    print(&table(found.iter().map(|one| row(&one.node, &one.volume))))?;
+    let problems = found.iter().filter_map(|one| Some((&one.node, one.volume.problem.as_ref()?)));
+    print(&problems.map(|(node, text)| format!("{node}: {text}\n")).collect::<Vec<_>>().concat())?;
+    let Some(mut action) = action else { return Ok(()) };
+    let mut others = Vec::new();
+    if let Some(node) = &asked.target {
+        (found, others) = found.into_iter().partition(|one| one.node == *node);
+        if found.is_empty() {
+            return Err(Error::usage(format!("{node} is not one of the nodes above")));
+        }
+    }
+    // A file system can grow only when both partitions have.
+    found.sort_by_key(|one| one.volume.mounted);
+    let last = &found[found.len() - 1..];
+    let node = &last[0].node;
+    let grows = match last[0].volume.mounted {
+        true => "it grows",
+        false => {
+            "the file system grows when its group next starts (after failures: `kodo cleanup GROUP`)"
+        }
+    };
+    let (concerned, said) = match action {
+        VolumeAction::Compare => (last, "the replicas are being compared"),
+        VolumeAction::Grow if last[0].volume.kind != VolumeKind::Mirrored => (last, grows),
+        VolumeAction::Grow if found.len() < 2 => {
+            return Err(Error::usage("both replicas must grow: --node ADDR,ADDR"));
+        }
+        VolumeAction::Grow => (&found[..], grows),
+        VolumeAction::Discard | VolumeAction::Keep => {
+            asked.confirm(&format!(
+                "All data of {name} that only {node} has will be lost. Continue?"
+            ))?;
+            // The other node holds the resync back, and knows which blocks differ.
+            others.retain(|Found { volume, .. }| {
+                volume.contested && (volume.mounted || volume.copy == CopyState::Alone)
+            });
+            if others.is_empty() || last[0].volume.mounted || last[0].volume.diverged {
+                (last, "the other replica replaces it")
+            } else {
+                action = VolumeAction::Keep;
+                (&others[..], "the blocks that differ are being overwritten")
+            }
+        }
+        VolumeAction::Vouch => {
+            if let Some(other) = others.first() {
+                return Err(Error::refused(format!(
+                    "nothing was done: {} answers, and vouch is for a volume whose other node is powered off. Repair the network between the nodes",
+                    other.node
+                )));
+            }
+            asked.confirm(&format!(
+                "Writes that {node} has missed will be lost. The other node must not boot again \
+                 while {node} is off.\nIs the other node powered off?"
+            ))?;
+            (last, "this replica is the current one from now on")
+        }
+    };
+    let body = serde_json::json!({ "volume": name, "action": action }).to_string();
+    concerned.iter().try_for_each(|one| one.client.post::<()>(VOLUME, body.as_bytes()))?;
+    print(&format!("{said}: `kodo volume {name}` shows the result\n"))
+}
+
+impl Arguments {
+    fn confirm(&self, question: &str) -> Result<(), Error> {
+        match self.yes || (io::stdin().is_terminal() && agrees(question)) {
+            true => Ok(()),
+            false => Err(Error::usage("nothing was done; --yes confirms it")),
+        }
+    }
+}
+
+/// The volume on all nodes that answer and have it: at least one.
+/// Also returns whether every node has answered.
+fn find<'a>(
+    name: &str,
+    nodes: impl Iterator<Item = (Client, &'a String)>,
+) -> Result<(Vec<Found>, bool), Error> {
+    let (mut found, mut is_complete) = (Vec::new(), true);
+    let mut error = Error::usage(format!("no node has a volume {name}: see `kodo status`"));
+    for (client, address) in nodes {
+        // A busy node may miss one request.
+        match client.status().or_else(|_| client.status()) {
+            Ok(status) => {
+                let volume = status.volumes.into_iter().find(|volume| volume.name == name);
+                found.extend(volume.map(|volume| Found { client, node: status.node, volume }));
+            }
+            Err(failure) => {
+                // Standard output may be an archive.
+                eprintln!("  {address} did not answer");
+                (error, is_complete) = (failure.into(), false);
+            }
+        }
+    }
+    if found.is_empty() { Err(error) } else { Ok((found, is_complete)) }
+}

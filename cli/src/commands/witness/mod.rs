@@ -1,0 +1,118 @@
+//! `kodo witness`: when a cluster splits, grants one part at a time the right to go on.
+//!
+//! Owns the socket and the clock. [`kodo_engine::witness::Granter`] decides on grants, one
+//! for each cluster. One thread handles one datagram at a time and stores nothing on disk. A
+//! restart is safe because of the hold-off. A question without the signature of a known cluster
+//! gets no answer.
+
+mod clusters;
+mod log;
+mod server;
+
+use std::convert::Infallible;
+use std::io;
+use std::net::UdpSocket;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use itertools::Itertools as _;
+use kodo_api::Level;
+use kodo_engine::limits;
+use kodo_sys::{clock, confine, machine};
+
+use self::server::{Line, Server};
+use crate::error::REFUSED;
+
+/// User id of nobody, on every Linux.
+const NOBODY: u32 = 65_534;
+/// Time between two checks for changes that come with time alone.
+const LOOK: Duration = Duration::from_secs(1);
+
+/// Arguments of `kodo witness`.
+#[derive(Debug, clap::Args)]
+pub(crate) struct Witness {
+    /// Address to listen on. Use the same address as in the cluster files: nodes reject an answer
+    /// from any other address of this machine.
+    #[arg(long, value_name = "ADDR:PORT", default_value = "0.0.0.0:5581")]
+    pub(crate) listen: std::net::SocketAddr,
+    /// A list of clusters, or a cluster file; may name several.
+    ///
+    /// A list has, for each cluster: `[[cluster]]`, `name = "web"`, `key_file = "web.key"` (or
+    /// `key`), and for the log `nodes = ["node1", "node2"]`. A key file may hold two keys while the
+    /// nodes change from one to the other. Of a cluster file, only the name, the nodes and the
+    /// witness's key are read, so this machine does not need the cluster's key.
+    #[arg(long, value_name = "FILE", required = true, num_args = 1..)]
+    pub(crate) cluster: Vec<PathBuf>,
+    /// Time after a start in which the witness grants nothing. It keeps nothing on disk, so its
+    /// earlier grants must be over by then. It serves no cluster whose bound W is longer. Never
+    /// start it with a shorter time than it ran with before.
+    #[arg(long, value_name = "TIME", default_value = "60s", value_parser = kodo_config::time::parse)]
+    pub(crate) hold_off: std::time::Duration,
+}
+
+/// Serves until it is killed. Returns only when it cannot start or go on.
+pub(crate) fn run(options: &Witness) -> u8 {
+    let why = match serve(options) {
+        Ok(never) => match never {},
+        Err(why) => why,
+    };
+    eprintln!("kodo witness: {why}");
+    REFUSED
+}
+
+fn serve(options: &Witness) -> Result<Infallible, String> {
+    let clusters = clusters::read(&options.cluster)?;
+    let socket = UdpSocket::bind(options.listen)
+        .map_err(|error| format!("cannot listen on {}: {error}", options.listen))?;
+    let place = socket.local_addr().map_err(|error| error.to_string())?;
+    socket.set_read_timeout(Some(LOOK)).map_err(|error| error.to_string())?;
+    confine::shed_root(NOBODY).map_err(|error| format!("cannot give up root: {error}"))?;
+
+    let names = clusters.iter().map(|cluster| &cluster.name).join(", ");
+    let number = match clusters.len() {
+        1 => "1 cluster".to_owned(),
+        n => format!("{n} clusters"),
+    };
+    let start = clock::boottime();
+    let mut life = || machine::unique().map_err(|error| format!("no random number: {error}"));
+    let mut server = Server::new(clusters, options.hold_off, start, &mut life)?;
+    let mut log =
+        log::Log::start(io::stdout()).map_err(|error| format!("cannot start a thread: {error}"))?;
+    let mut log = |line: &Line| log.write(clock::boottime().saturating_sub(start), line);
+    log(&Line {
+        level: Level::Info,
+        text: format!(
+            "listens on {place} for {number}: {names}; no votes during the hold-off of {} s",
+            options.hold_off.as_secs_f64()
+        ),
+    });
+    // One byte more than the longest question, so that a longer datagram is not cut to a valid
+    // length.
+    let mut buffer = [0; limits::WITNESS + 1];
+    let mut looked = start;
+    loop {
+        match socket.recv_from(&mut buffer) {
+            Ok((len, from)) => {
+                let answer = server.hear(clock::boottime(), from, &buffer[..len]);
+                if let Some(answer) = answer {
+                    // If the answer is lost, the node asks again.
+                    let _ = socket.send_to(&answer, from);
+                }
+            }
+            Err(error) if is_nothing(&error) => {}
+            Err(error) => return Err(format!("cannot receive: {error}")),
+        }
+        let now = clock::boottime();
+        if now.saturating_sub(looked) >= LOOK {
+            looked = now;
+            server.look(now);
+        }
+        server.lines().for_each(|line| log(&line));
+    }
+}
+
+/// No question arrived, or another machine refused an answer.
+fn is_nothing(error: &io::Error) -> bool {
+    use io::ErrorKind::{ConnectionRefused, Interrupted, TimedOut, WouldBlock};
+    matches!(error.kind(), WouldBlock | TimedOut | Interrupted | ConnectionRefused)
+}

@@ -1,0 +1,8 @@
+//! Formats and prints text.
+
+pub(crate) mod balancers;
+pub(crate) mod status;
+pub(crate) mod table;
+pub(crate) mod terminal;
+pub(crate) mod text;
+pub(crate) mod volume;

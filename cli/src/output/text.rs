@@ -1,0 +1,110 @@
+//! Formats single values for people and programs.
+
+use std::fmt::Display;
+
+use itertools::Itertools as _;
+use kodo_api::{Group, LogLine};
+
+/// Where a group runs.
+pub(crate) fn place(group: &Group) -> String {
+    match (&group.holder, group.clones) {
+        (Some(holder), _) => format!("on {holder}"),
+        (None, Some(clones)) if !group.nodes.is_empty() => {
+            let (nodes, runs) = (group.nodes.join(", "), group.nodes.len());
+            match runs < usize::from(clones) {
+                true => format!("on {nodes} (ONLY {runs} of {clones})"),
+                false => format!("on {nodes}"),
+            }
+        }
+        (None, _) => "NOWHERE".to_owned(),
+    }
+}
+
+/// All counts that are not zero: `3 forged, 17 bytes of noise`.
+pub(crate) fn counted<N: Copy + Default + Display + PartialEq>(counts: &[(N, &str)]) -> String {
+    let some = counts.iter().filter(|(count, _)| *count != N::default());
+    some.map(|(count, what)| format!("{count} {what}")).join(", ")
+}
+
+/// One line of the log, as on the node's console.
+pub(crate) fn log_line(line: &LogLine) -> String {
+    let (seconds, micros) = (line.at_us / 1_000_000, line.at_us % 1_000_000);
+    let level = line.level.word();
+    format!("[{seconds:>5}.{micros:06}] {level:<5} {}", line.text)
+}
+
+/// An address, with its port unless that is 0.
+pub(crate) fn endpoint(socket: std::net::SocketAddr) -> String {
+    if socket.port() == 0 { socket.ip().to_string() } else { socket.to_string() }
+}
+
+/// Milliseconds since 1970 in the format of RFC 3339.
+pub(crate) fn time_of_day(ms: u64) -> String {
+    let time = time::OffsetDateTime::from_unix_timestamp_nanos(i128::from(ms) * 1_000_000);
+    let time = time.unwrap_or(time::OffsetDateTime::UNIX_EPOCH);
+    let (hour, minute, second, milli) = time.to_hms_milli();
+    format!("{}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z", time.date())
+}
+
+/// A duration in one unit, rounded for reading.
+pub(crate) fn span(ms: u64) -> String {
+    let s = ms / 1000;
+    match s {
+        0 => format!("{ms} ms"),
+        1..10 if ms % 1000 >= 100 => format!("{s}.{} s", ms % 1000 / 100),
+        1..120 => format!("{s} s"),
+        120..7_200 => format!("{} min", s / 60),
+        7_200..172_800 => format!("{} h", s / 3_600),
+        _ => format!("{} days", s / 86_400),
+    }
+}
+
+/// Escapes control characters other than tabs, so that text from a node or a service cannot control
+/// the terminal.
+pub(crate) fn printable(text: &str) -> String {
+    let escape = |c: char| match c.is_control() && c != '\t' {
+        true => c.escape_default().to_string(),
+        false => c.to_string(),
+    };
+    text.chars().map(escape).collect()
+}
+
+pub(crate) fn json(value: &impl serde::Serialize) -> String {
+    serde_json::to_string(value).unwrap_or_default()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use kodo_api::Level;
+
+    #[test]
+    fn escapes_what_a_terminal_obeys() {
+        assert_eq!(printable("a\x1b[2J\r\u{9b}\té"), "a\\u{1b}[2J\\r\\u{9b}\té");
+    }
+
+    #[test]
+    fn log_lines_align() {
+        let line = |at_us, level, text: &str| {
+            log_line(&LogLine { seq: 0, at_us, level, text: text.to_owned() })
+        };
+        assert_eq!(line(1_500_000, Level::Info, "up"), "[    1.500000] info  up");
+        assert_eq!(line(98_765_000_042, Level::Alert, "x"), "[98765.000042] ALERT x");
+    }
+
+    #[test]
+    fn spans_have_one_unit() {
+        for (ms, text) in [
+            (0, "0 ms"),
+            (1_050, "1 s"),
+            (1_250, "1.2 s"),
+            (10_000, "10 s"),
+            (119_999, "119 s"),
+            (120_000, "2 min"),
+            (7_200_000, "2 h"),
+            (172_800_000, "2 days"),
+        ] {
+            assert_eq!(span(ms), text);
+        }
+    }
+}

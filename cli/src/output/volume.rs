@@ -1,0 +1,37 @@
+//! Formats the state of a volume.
+
+use kodo_api::{Bytes, CopyState, Volume, VolumeKind};
+
+/// A volume on one node, as a row of a table.
+pub(crate) fn row(title: &str, volume: &Volume) -> Vec<String> {
+    let copy = match volume.copy {
+        _ if volume.diverged => "DIVERGED",
+        CopyState::InSync if volume.kind == VolumeKind::Shared => "shared",
+        CopyState::InSync => "in sync",
+        CopyState::Alone => "ONLY UP-TO-DATE REPLICA",
+        CopyState::Unsure => "MAY BE OLD",
+        CopyState::Unusable => "NOT USABLE",
+        CopyState::Unknown => "UNKNOWN",
+    };
+    let use_here = match (volume.mounted, volume.frozen) {
+        (true, true) => "WRITES STAND STILL",
+        (true, false) => "in use",
+        (false, _) => "",
+    };
+    let detail = match (volume.resync, volume.comparison) {
+        (Some(progress), _) => format!("RESYNC {progress}"),
+        (_, Some(progress)) => format!("comparison {progress}"),
+        _ if volume.diverged || volume.copy == CopyState::Alone => volume.generation(),
+        _ if volume.differing > 0 && volume.copy == CopyState::InSync => {
+            format!("{} DIFFER", Bytes(volume.differing))
+        }
+        _ => String::new(),
+    };
+    let size = match volume.used_percent.zip(volume.free) {
+        Some((used, free)) => {
+            format!("{}, {used} % used, {} free", Bytes(volume.size), Bytes(free))
+        }
+        None => Bytes(volume.size).to_string(),
+    };
+    vec![title.to_owned(), copy.to_owned(), use_here.to_owned(), size, detail]
+}

@@ -1,0 +1,37 @@
+//! The loop in which commands wait for a condition.
+
+use std::thread::sleep;
+use std::time::{Duration, Instant};
+
+use crate::output::terminal::Progress;
+
+/// The pause between two polls. It doubles up to the longest.
+const FIRST_PAUSE: Duration = Duration::from_millis(125);
+pub(crate) const LONGEST_PAUSE: Duration = Duration::from_millis(500);
+
+/// What is still awaited. It is shown as the progress.
+pub(crate) type Pending = String;
+
+/// Waits without a progress line.
+pub(crate) const QUIETLY: Pending = String::new();
+
+/// Polls `condition` until it returns a result. After `patience`, returns what was pending last.
+pub(crate) fn until<T>(
+    patience: Duration,
+    mut condition: impl FnMut() -> Result<T, Pending>,
+) -> Result<T, Pending> {
+    let begun = Instant::now();
+    let mut progress = Progress::new();
+    let mut pause = FIRST_PAUSE;
+    loop {
+        let pending = match condition() {
+            Err(pending) if begun.elapsed() < patience => pending,
+            result => return result,
+        };
+        if !pending.is_empty() {
+            progress.say(&pending, begun.elapsed());
+        }
+        sleep(pause);
+        pause = LONGEST_PAUSE.min(2 * pause);
+    }
+}
