@@ -66,16 +66,16 @@ fn disk_image_serves_with_the_printed_minimum_memory() {
     let built = image.arg("--out").arg(out.path()).output().expect("the command runs");
     assert!(built.status.success(), "{built:?}");
     let report = String::from_utf8(built.stdout).expect("text");
-    for (firmware, name) in [(Firmware::Bios, "by BIOS"), (Firmware::Uefi, "by UEFI")] {
-        let (_, rest) = report.split_once(name).expect("a line for this firmware");
-        let megabytes: f64 = rest.split_whitespace().next().expect("a size").parse().expect("MB");
+    for (firmware, name) in [(Firmware::Bios, "MB with BIOS"), (Firmware::Uefi, "MB with UEFI")] {
+        let (before, _) = report.split_once(name).expect("a line for this firmware");
+        let megabytes: f64 = before.split_whitespace().last().expect("a size").parse().expect("MB");
         let mebibytes = format!("{:.0}", megabytes * 1e6 / f64::from(1 << 20));
         let place = Place::new(&format!("memory-{mebibytes}"));
         place.answers(Machine::start(place.machine(firmware, DISK).args(["-m", &mebibytes])));
     }
 }
 
-/// One machine with all of these devices. Its state partition and its slots are on the SD card.
+/// A node with many devices. Its state partition and its slots are on the SD card.
 #[test]
 #[ignore = "long"]
 fn server_with_many_devices_and_quirks() {
