@@ -5,6 +5,9 @@ use kodo_image::progress::{Progress, Total};
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
+/// Without a terminal, a long step names its next item after this time.
+const SILENCE: Duration = Duration::from_secs(30);
+
 /// Prints to standard error. Standard output is for the command itself.
 #[derive(Debug)]
 pub struct Steps {
@@ -12,6 +15,7 @@ pub struct Steps {
     bar: ProgressBar,
     step: String,
     since: Instant,
+    reported_at: Instant,
     /// All steps for packages share one line.
     is_packages_step: bool,
     has_packages_line: bool,
@@ -26,6 +30,7 @@ impl Steps {
             bar: ProgressBar::hidden(),
             step: String::new(),
             since: Instant::now(),
+            reported_at: Instant::now(),
             is_packages_step: false,
             has_packages_line: false,
         }
@@ -72,6 +77,10 @@ impl Progress for Steps {
 
     fn item(&mut self, name: &str) {
         self.bar.set_message(name.to_owned());
+        if !self.watched && self.reported_at.max(self.since).elapsed() >= SILENCE {
+            eprintln!("  {}: {name}", self.step);
+            self.reported_at = Instant::now();
+        }
     }
 
     fn end(&mut self, outcome: &str) {

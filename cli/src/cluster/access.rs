@@ -161,7 +161,7 @@ impl Access {
                 ""
             };
             NAMED.call_once(|| {
-                eprintln!("cluster {}, from {}{lab}", cluster.name, self.file().display())
+                eprintln!("cluster {}, from {}{lab}", cluster.name, self.file().display());
             });
         }
         if !self.node.is_empty() {
@@ -190,7 +190,7 @@ impl Access {
                         || self.token_file.is_some()
                         || env::var_os(TOKEN).is_some() =>
                 {
-                    addresses.push(host)
+                    addresses.push(host);
                 }
                 _ => {}
             }
@@ -302,12 +302,18 @@ impl Access {
         };
         match self.node.iter().find(|name| !is_trusted(name.trim())) {
             None => Ok(file),
-            Some(name) => Err(Error::usage(format!(
-                "{name} is not known as a node of {}, so it does not get {TOKEN_FILE}",
-                self.file().display()
-            ))
-            .hint("correct --node; `kodo check` lists the nodes")
-            .hint(hint)),
+            Some(name) => {
+                let path = self.file().display();
+                let why = match self.loaded() {
+                    Ok(cluster) => format!(
+                        "{path} has no node {name}; it has {}",
+                        cluster.nodes.iter().map(|node| &node.name).join(", ")
+                    ),
+                    Err(_) => format!("{path} cannot be read, so {name} is not known as its node"),
+                };
+                Err(Error::usage(why)
+                    .hint(format!("another host does not get {TOKEN_FILE}, and needs {hint}")))
+            }
         }
     }
 }

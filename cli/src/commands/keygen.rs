@@ -119,7 +119,8 @@ fn make_token(name: &str, viewer: bool, file: Option<&Path>) -> Result<String, S
             "The token of {name} is shown only once:\n\n    {token}\n\nAdd to the cluster file, below `[admin]`:\n\n    [[admin.token]]\n    name = \"{name}\"\n    sha256 = \"{hash}\"\n{key}"
         )
     };
-    let when = "Nodes accept the token after `kodo apply`, or with an image built from that file.";
+    let when = "Save the token as operator.token beside the cluster file, or use --token-file or KODO_TOKEN.\n\
+        Nodes accept the token after `kodo apply`, or with an image built from that file.";
     Ok(format!("{shown}\n{when}\n"))
 }
 

@@ -217,6 +217,14 @@ fn change(
     }
     say(&differences(&nodes.found, &read));
     say(&moves(cluster, nodes));
+    for service in cluster.services.iter().filter(|service| service.everywhere) {
+        if changes(&read, &service.name, |change| change.cost == api::Cost::Restart) {
+            say(&format!(
+                "While {} restarts on the active node, its group may move to a standby.\n",
+                service.name
+            ));
+        }
+    }
     let known = knows(cluster, login.token.expose());
     if !known {
         say("Your token is not in this file: the nodes refuse it once they run the file.\n");
