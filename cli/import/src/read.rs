@@ -59,53 +59,7 @@ pub(crate) fn read(files: &[Recognised<'_>], find: Find<'_>) -> Result<Draft, Fa
     of(Some(Format::Ipvsadm)).into_iter().for_each(|file| ipvsadm::read(&mut draft, file));
     let mut included = pound::read(&mut draft, &of(Some(Format::Pound)), &of(None))?;
     let mut scripts = Scripts::read(&mut draft, &of(Some(Format::Script)));
-    let (hacf, haresources) = (of(Some(Format::HaCf)), of(Some(Format::HaResources)));
-    let settings = match hacf.is_empty() && haresources.is_empty() {
-        true => hacf::Settings::default(),
-        false => hacf::read(&mut draft, &hacf)?,
-    };
-    let cibs = [of(Some(Format::Cib)), of(Some(Format::Crm))];
-    let corosync = of(Some(Format::Corosync));
-    if let ([(path, _), ..], true) = (&corosync[..], cibs.concat().is_empty()) {
-        return Err(Fault::new(
-            &Place::new(path, 1),
-            "this is corosync.conf, which lists nodes but no resources",
-            "run `cibadmin -Q > cib.xml` on a node, and pass that file too",
-        ));
-    }
-    corosync::read(&mut draft, &corosync);
-    cib::read(&mut draft, &mut scripts, &cibs[0], &cibs[1])?;
-    match (settings.crm, cibs.concat().is_empty()) {
-        (None, no_cib) => {
-            match (&hacf[..], &haresources[..]) {
-                ([(path, _), ..], []) if no_cib => {
-                    let why = "this file was not given, and it defines the resources: pass it too";
-                    draft.lost(&Place::new(path, 1), "haresources", why);
-                }
-                ([], [(path, _), ..]) => {
-                    let why = "this file was not given, so nodes, timing and auto_failback are \
-                         guessed: pass it too";
-                    draft.guessed(&Place::new(path, 1), "ha.cf", why);
-                }
-                _ => {}
-            }
-            haresources::read(&mut draft, &mut scripts, &haresources, settings.failback)?;
-        }
-        (Some(place), true) => {
-            return Err(Fault::new(
-                &place,
-                "with this line Heartbeat ignores haresources and takes its resources from the \
-                 CIB",
-                "run `cibadmin -Q > cib.xml` on a node, and pass that file too",
-            ));
-        }
-        (Some(crm), false) => {
-            for (path, _) in haresources {
-                let why = format!("Heartbeat ignores this file, because {crm} enables the CIB");
-                draft.note(&Place::new(path, 1), "haresources", &why);
-            }
-        }
-    }
+    read_heartbeat_and_pacemaker(&mut draft, &mut scripts, |format| of(Some(format)))?;
     included.extend(firewall::read(&mut draft, &of(Some(Format::Firewall)), &of(None), find)?);
     let keepalived = of(Some(Format::Keepalived));
     // A pattern such as `*.conf` also matches a server's includes.
@@ -138,4 +92,60 @@ pub(crate) fn read(files: &[Recognised<'_>], find: Find<'_>) -> Result<Draft, Fa
     scripts.unused(&mut draft);
     draft.record_front_ends();
     Ok(draft)
+}
+
+/// Reads the nodes, and the resources from `haresources` or the CIB. `of` returns the files of a format.
+fn read_heartbeat_and_pacemaker<'a>(
+    draft: &mut Draft,
+    scripts: &mut Scripts,
+    of: impl Fn(Format) -> Vec<File<'a>>,
+) -> Result<(), Fault> {
+    let (hacf, haresources) = (of(Format::HaCf), of(Format::HaResources));
+    let settings = match hacf.is_empty() && haresources.is_empty() {
+        true => hacf::Settings::default(),
+        false => hacf::read(draft, &hacf)?,
+    };
+    let cibs = [of(Format::Cib), of(Format::Crm)];
+    let corosync = of(Format::Corosync);
+    if let ([(path, _), ..], true) = (&corosync[..], cibs.concat().is_empty()) {
+        return Err(Fault::new(
+            &Place::new(path, 1),
+            "this is corosync.conf, which lists nodes but no resources",
+            "run `cibadmin -Q > cib.xml` on a node, and pass that file too",
+        ));
+    }
+    corosync::read(draft, &corosync);
+    cib::read(draft, scripts, &cibs[0], &cibs[1])?;
+    match (settings.crm, cibs.concat().is_empty()) {
+        (None, no_cib) => {
+            match (&hacf[..], &haresources[..]) {
+                ([(path, _), ..], []) if no_cib => {
+                    let why = "this file was not given, and it defines the resources: pass it too";
+                    draft.lost(&Place::new(path, 1), "haresources", why);
+                }
+                ([], [(path, _), ..]) => {
+                    let why = "this file was not given, so nodes, timing and auto_failback are \
+                         guessed: pass it too";
+                    draft.guessed(&Place::new(path, 1), "ha.cf", why);
+                }
+                _ => {}
+            }
+            haresources::read(draft, scripts, &haresources, settings.failback)?;
+        }
+        (Some(place), true) => {
+            return Err(Fault::new(
+                &place,
+                "with this line Heartbeat ignores haresources and takes its resources from the \
+                 CIB",
+                "run `cibadmin -Q > cib.xml` on a node, and pass that file too",
+            ));
+        }
+        (Some(crm), false) => {
+            for (path, _) in haresources {
+                let why = format!("Heartbeat ignores this file, because {crm} enables the CIB");
+                draft.note(&Place::new(path, 1), "haresources", &why);
+            }
+        }
+    }
+    Ok(())
 }
