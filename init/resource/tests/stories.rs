@@ -524,6 +524,15 @@ fn a_demotion_that_fails_or_hangs_is_finished_by_a_kill() {
 }
 
 #[test]
+fn stop_does_not_extend_the_deadline_of_a_demotion() {
+    let mut story = promoted();
+    story.demote(100, false);
+    assert_eq!(story.stop(1_000), seen(&[Terminate(WEB)], &[]));
+    assert_eq!(story.timer(1_100), seen(&[Kill(WEB)], &[]));
+    assert_eq!(story.did(1_110, Did::Kill, Ok(())), seen(&[], &[Demoted(WEB), Stopped(WEB)]));
+}
+
+#[test]
 fn at_once_is_by_a_kill_also_when_it_is_being_asked() {
     for asked in [false, true] {
         let mut story = promoted();
