@@ -50,6 +50,13 @@ mod tests {
         assert_eq!(identify(&[], "one"), None);
     }
 
+    /// Every image has the hashes.
+    #[test]
+    fn hash_of_a_token_is_not_a_token() {
+        let tokens = [token("anna", "one")];
+        assert_eq!(identify(&tokens, &kodo_sealed::cipher::hex(&tokens[0].sha256)), None);
+    }
+
     #[test]
     fn reads_the_header() {
         assert_eq!(bearer("Bearer abc"), Some("abc"));

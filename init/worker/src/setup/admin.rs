@@ -140,3 +140,19 @@ fn proxies(cluster: &Cluster, service: &Service) -> Proxies {
         routes: cluster.proxies_of(service).flat_map(routes).collect(),
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn api_process_does_not_get_the_cluster_key() {
+        let text = include_str!("../../../../image/examples/web.toml");
+        let cluster = Cluster::parse("", text, &|_, _| Err(String::new())).unwrap();
+        let settings = postcard::to_allocvec(&admin(&cluster, 0).unwrap()).unwrap();
+        let key = &cluster.keys[0].0;
+        for form in [key, secrets::hex(key).as_bytes()] {
+            assert!(!settings.windows(form.len()).any(|part| part == form));
+        }
+    }
+}
