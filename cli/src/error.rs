@@ -30,7 +30,7 @@ pub(crate) enum Kind {
 }
 
 /// Why a command ended early.
-#[derive(Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Error {
     pub(crate) kind: Kind,
     pub(crate) cause: String,
@@ -93,6 +93,13 @@ impl Error {
         };
         let _ = writeln!(std::io::stderr(), "{prefix}{self}");
         code
+    }
+}
+
+/// A cause without a hint is a refusal.
+impl From<String> for Error {
+    fn from(cause: String) -> Error {
+        Error::refused(cause)
     }
 }
 

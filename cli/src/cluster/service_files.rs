@@ -11,6 +11,7 @@ use kodo_config::words::and;
 use kodo_config::{Cluster, haproxy, published};
 
 use crate::cluster::nodes::{Node, Nodes};
+use crate::error::Error;
 use crate::local::api_certificates;
 
 /// For each service, its files and their listing.
@@ -139,15 +140,16 @@ impl ServiceFiles {
     ///
     /// # Errors
     /// When they are too long for running nodes.
-    pub(crate) fn listings(&self) -> Result<BTreeMap<String, Listing>, String> {
+    pub(crate) fn listings(&self) -> Result<BTreeMap<String, Listing>, Error> {
         let all = self.0.values().map(|(_, listing)| listing);
         if all.clone().map(|listing| listing.to_bytes().len()).sum::<usize>() > LARGEST {
-            return Err(format!(
-                "the list of these {} files is longer than the {} MB that running nodes accept\n  \
-                 try: build an image and run `kodo update`, or keep the files on a volume",
+            let cause = format!(
+                "the list of these {} files is longer than the {} MB that running nodes accept",
                 all.map(|listing| listing.entries.len()).sum::<usize>(),
                 LARGEST >> 20
-            ));
+            );
+            return Err(Error::refused(cause)
+                .hint("build an image and run `kodo update`, or keep the files on a volume"));
         }
         Ok(self.0.iter().map(|(name, (_, listing))| (name.clone(), listing.clone())).collect())
     }

@@ -36,9 +36,7 @@ pub(crate) struct Keygen {
 pub(crate) fn run(asked: &Keygen, cluster_file: &Path) -> Result<(), Error> {
     match (&asked.token, asked.file.as_deref()) {
         (Some(name), file) => keygen_token(name, asked.viewer, file),
-        (None, file) if asked.tls => {
-            certificates(file.unwrap_or(cluster_file)).map_err(Error::refused)
-        }
+        (None, file) if asked.tls => certificates(file.unwrap_or(cluster_file)),
         (None, Some(file)) => {
             keygen(file).map(|()| say(&secret_files::ignore(file, &[secret_files::name(file)])))
         }
@@ -46,7 +44,7 @@ pub(crate) fn run(asked: &Keygen, cluster_file: &Path) -> Result<(), Error> {
     }
 }
 
-fn certificates(file: &Path) -> Result<(), String> {
+fn certificates(file: &Path) -> Result<(), Error> {
     let (cluster, _) = kodo_config::report::load(file, kodo_config::report::Style::Plain)?;
     let no_api = || format!("{} has no [admin], so the nodes have no API", file.display());
     let certificates = Certificates::of(&cluster, file).ok_or_else(no_api)?;

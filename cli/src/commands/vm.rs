@@ -69,17 +69,17 @@ pub(crate) fn run(asked: &Vm, cluster_file: &Path) -> Result<(), Error> {
         return Err(Error::usage("--disk needs an absolute path on the hypervisor"));
     }
     let (cluster, ..) = load_without_secrets(file)?;
-    let machine = machine(&cluster, name, asked).map_err(Error::refused)?;
+    let machine = machine(&cluster, name, asked)?;
     for volume in &cluster.volumes {
         eprintln!("note: the definition has no disk for the volume {}; add one", volume.name);
     }
     print(&match asked.hypervisor {
         Hypervisor::Libvirt => libvirt(&machine, asked),
-        Hypervisor::Proxmox => proxmox(&machine, asked).map_err(Error::refused)?,
+        Hypervisor::Proxmox => proxmox(&machine, asked)?,
     })
 }
 
-fn machine<'a>(cluster: &Cluster, name: &str, asked: &'a Vm) -> Result<Machine<'a>, String> {
+fn machine<'a>(cluster: &Cluster, name: &str, asked: &'a Vm) -> Result<Machine<'a>, Error> {
     let position = cluster.node_by_name(name).ok_or_else(|| {
         let known = cluster.nodes.iter().map(|node| &node.name).join(", ");
         format!("the file has no node {name}; it has: {known}")
@@ -89,14 +89,13 @@ fn machine<'a>(cluster: &Cluster, name: &str, asked: &'a Vm) -> Result<Machine<'
     let ids = node.nics.iter().flat_map(Nic::nics).unique_by(ToString::to_string);
     let macs = ids.map(|id| match id {
         NicId::Mac(mac) => Ok(*mac),
-        other => Err(format!(
-            "{name} has the NIC {other}\n  try: identify each NIC of a virtual machine by `mac`"
-        )),
+        other => Err(Error::refused(format!("{name} has the NIC {other}"))
+            .hint("identify each NIC of a virtual machine by `mac`")),
     });
     let macs = macs.collect::<Result<Vec<_>, _>>()?;
     if macs.len() != asked.bridges.len() {
         let all = macs.iter().join(", ");
-        return Err(format!("--bridges needs one name for each NIC of {name}: {all}"));
+        return Err(format!("--bridges needs one name for each NIC of {name}: {all}").into());
     }
     let mut serial = Vec::new();
     for (number, link) in
@@ -107,9 +106,8 @@ fn machine<'a>(cluster: &Cluster, name: &str, asked: &'a Vm) -> Result<Machine<'
         let port = device.strip_prefix("ttyS").and_then(|number| number.parse().ok());
         let port = port.filter(|port| (1..4).contains(port));
         let port = port.ok_or_else(|| {
-            format!(
-                "a virtual machine has no {device} for heartbeats\n  try: ttyS1, ttyS2 or ttyS3"
-            )
+            Error::refused(format!("a virtual machine has no {device} for heartbeats"))
+                .hint("ttyS1, ttyS2 or ttyS3")
         })?;
         let first = SERIAL_PORTS + 2 * number;
         serial.push(SerialLink {
@@ -191,9 +189,10 @@ fn shell(text: &str) -> String {
 fn proxmox(
     Machine { name, nics, serial }: &Machine<'_>,
     Vm { memory, cpus, disk, .. }: &Vm,
-) -> Result<String, String> {
+) -> Result<String, Error> {
     if !serial.is_empty() {
-        return Err("Proxmox has no serial link between machines\n  try: replace `[[node.serial]]` by a second crossover".to_owned());
+        return Err(Error::refused("Proxmox has no serial link between machines")
+            .hint("replace `[[node.serial]]` by a second crossover"));
     }
     let mut words = vec![
         format!("qm create \"$(pvesh get /cluster/nextid)\" --name {}", name.replace('_', "-")),

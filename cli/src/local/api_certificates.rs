@@ -18,6 +18,7 @@ use rcgen::{
 use rustls::pki_types::ServerName;
 use time::{Duration, OffsetDateTime};
 
+use crate::error::Error;
 use crate::local::file::{SECRET_MODE, read, replace};
 use crate::output::terminal::say;
 
@@ -96,7 +97,7 @@ impl<'a> Certificates<'a> {
     }
 
     /// Creates what is missing, the authority included. Returns a line for each file written.
-    pub(crate) fn create(&self) -> Result<String, String> {
+    pub(crate) fn create(&self) -> Result<String, Error> {
         let path = self.directory.join(KEY);
         let mut report = String::new();
         if !path.exists() {
@@ -105,12 +106,14 @@ impl<'a> Certificates<'a> {
                 .find(|path| path.exists())
                 .or(Some(self.authority()).filter(|path| path.exists()))
             {
-                return Err(format!(
-                    "{} exists without {}, so nothing was written\n  try: restore the key; renew \
-                     the site's own certificates at their issuer; or move the directory away, to \
-                     begin with a new authority",
+                let cause = format!(
+                    "{} exists without {}, so nothing was written",
                     other.display(),
                     path.display()
+                );
+                return Err(Error::refused(cause).hint(
+                    "restore the key; renew the site's own certificates at their issuer; or move \
+                     the directory away, to begin with a new authority",
                 ));
             }
             replace(&path, &KeyPair::generate().map_err(failed)?.serialize_pem(), SECRET_MODE)?;
@@ -120,7 +123,7 @@ impl<'a> Certificates<'a> {
     }
 
     /// Renews the certificates of kodo's own authority that end soon.
-    pub(crate) fn renew(&self) -> Result<String, String> {
+    pub(crate) fn renew(&self) -> Result<String, Error> {
         match self.mode() != TlsMode::Off && self.can_issue() {
             true => self.issue(false),
             false => Ok(String::new()),
@@ -132,7 +135,7 @@ impl<'a> Certificates<'a> {
     }
 
     /// `complete`: also for new nodes and addresses.
-    fn issue(&self, complete: bool) -> Result<String, String> {
+    fn issue(&self, complete: bool) -> Result<String, Error> {
         let path = self.directory.join(KEY);
         let key = KeyPair::from_pem(&read(&path)?.unwrap_or_default())
             .map_err(|why| format!("{} is not a private key: {why}", path.display()))?;
@@ -148,17 +151,20 @@ impl<'a> Certificates<'a> {
         for node in &self.cluster.nodes {
             let path = self.path(node);
             let old = read(&path)?.map(|pem| Identity::read(&pem)).transpose();
-            let old = old.map_err(|why| format!("{}: {why}\n  try: delete it", path.display()))?;
+            let old = old.map_err(|why| {
+                Error::refused(format!("{}: {why}", path.display())).hint("delete it")
+            })?;
             let is_due = match &old {
                 None => complete,
                 // A loopback address stands for any name.
                 Some(old) if !is_valid(old, &trusted, &["127.0.0.1".to_owned()]) => {
                     if complete {
-                        return Err(format!(
-                            "{} was not issued by {}\n  try: delete it, to get a new one",
+                        let cause = format!(
+                            "{} was not issued by {}",
                             path.display(),
                             self.authority().display()
-                        ));
+                        );
+                        return Err(Error::refused(cause).hint("delete it, to get a new one"));
                     }
                     false
                 }

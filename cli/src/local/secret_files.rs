@@ -14,6 +14,8 @@ pub(crate) const TOKEN_BYTES: usize = 20;
 /// The secrets and images that commands write, and the usual names of secret files.
 const PATTERNS: &str = "*.key *.pem *.password *.token *.env *.community *.url *.rotation/ /tls/ /out/ /new/ /.lab/ /.cache/";
 
+const HEADING: &str = "# kodo's secrets, and images, which contain them";
+
 /// Extends the `.gitignore` beside a file with these relative paths and the usual patterns. Returns a line
 /// for the operator.
 pub(crate) fn ignore(beside: &Path, paths: &[String]) -> String {
@@ -36,8 +38,13 @@ fn append(path: &Path, lines: impl Iterator<Item = String>) -> io::Result<()> {
     if lacking.is_empty() {
         return Ok(());
     }
-    let gap = if old.is_empty() { "" } else { "\n" };
-    writeln!(file, "{gap}# kodo's secrets, and images, which contain them\n{lacking}")
+    if !old.is_empty() && !old.ends_with('\n') {
+        writeln!(file)?;
+    }
+    if !old.contains(HEADING) {
+        writeln!(file, "{HEADING}")?;
+    }
+    writeln!(file, "{lacking}")
 }
 
 /// The last part of a path.

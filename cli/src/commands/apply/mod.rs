@@ -96,7 +96,7 @@ pub(crate) fn run(asked: &Apply, mode: Mode, access: &Access) -> Result<bool, Er
     }
     let access = &access.with_file(&asked.file);
     let look_only = matches!(mode, Mode::Look { .. });
-    let (cluster, bundle) = read(&asked.file, !look_only, asked.lab).map_err(Error::refused)?;
+    let (cluster, bundle) = read(&asked.file, !look_only, asked.lab)?;
     eprint!("{}", warnings(&asked.file, &cluster));
     let certificates = Certificates::of(&cluster, &asked.file);
     let required =
@@ -158,7 +158,7 @@ fn change(
         Mode::Step => Deploys::new(),
         _ => roots::build(asked, cluster, &nodes.found)?,
     };
-    let sealed = seal(bundle, served, &deploys, cluster, nodes, &key).map_err(Error::refused)?;
+    let sealed = seal(bundle, served, &deploys, cluster, nodes, &key)?;
     let read = verdicts(&nodes.found, &sealed, Step::Compare);
     if json
         && let Err(why) = &read
@@ -338,7 +338,7 @@ fn unchanged(error: Error) -> Error {
     error.followed_by("The update was not applied: all nodes keep their previous files.")
 }
 
-fn read(path: &Path, renew: bool, is_lab: bool) -> Result<(Cluster, Bundle), String> {
+fn read(path: &Path, renew: bool, is_lab: bool) -> Result<(Cluster, Bundle), Error> {
     // Prints errors with their lines, and makes the checks that only this host can make.
     let cluster = loaded(path)?;
     if let Some(certificates) = Certificates::of(&cluster, path).filter(|_| renew && !is_lab) {
@@ -395,17 +395,17 @@ fn seal(
     cluster: &Cluster,
     nodes: &Nodes,
     content_key: &Key,
-) -> Result<Vec<u8>, String> {
+) -> Result<Vec<u8>, Error> {
     let (listed, nodes) = (nodes.take_manifests(), &nodes.found);
     let hash = |node: &Node| u64::from_str_radix(&node.status.file, 16).ok();
     let running: Vec<u64> = nodes.iter().filter_map(hash).sorted().dedup().collect();
     let nonce = random::<NONCE>().map_err(|error| error.to_string())?;
-    let key = cluster.keys.first().ok_or("the file has no key")?;
+    let key = cluster.keys.first().ok_or_else(|| Error::refused("the file has no key"))?;
     let next = |node: &Node| Some(node.status.active.as_ref()?.number + 1);
     let numbers: Option<Vec<u64>> = nodes.iter().map(next).collect();
     let Some(number) = numbers.and_then(|numbers| numbers.into_iter().max()) else {
         // A node of the first release takes only the cluster file.
-        return bundle.seal(key, &running, nonce).map_err(|error| error.to_string());
+        return bundle.seal(key, &running, nonce).map_err(Error::refused);
     };
     let update = if listed {
         let (key, listings) = (content_key.clone(), served.listings()?);
@@ -415,7 +415,7 @@ fn seal(
     } else {
         AnyUpdate::Inline(Update { number: Some(number), bundle, files: served.inline(nodes)? })
     };
-    update.seal(key, &running, nonce).map_err(|error| error.to_string())
+    update.seal(key, &running, nonce).map_err(Error::refused)
 }
 
 /// The nodes' task with a file.

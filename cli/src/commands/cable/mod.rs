@@ -18,7 +18,7 @@ use kodo_sys::tty::{self, SerialLine};
 
 use self::trial::{Other, Trial};
 use self::verdict::Report;
-use crate::error::Error;
+use crate::error::{Error, Kind};
 use crate::local::cluster_file::loaded;
 use crate::output::terminal::{Progress, print};
 
@@ -56,11 +56,12 @@ pub(crate) fn run(asked: &Cable) -> Result<u8, Error> {
     let file = asked.cluster.as_deref().map(loaded);
     let cluster = file.transpose().map_err(Error::usage)?;
     let device = asked.device.display().to_string();
-    let why = |error| format!("{device}: {error}{}", remedy(asked, &error));
+
     let tty = tty::open_raw(&asked.device, asked.baud);
-    let mut link = Link::new(SerialLine::from(tty.map_err(|e| Error::usage(why(e)))?));
+    let mut link =
+        Link::new(SerialLine::from(tty.map_err(|error| device_error(Kind::Usage, asked, &error))?));
     let measured = measure(asked, &mut link);
-    let (trial, took) = measured.map_err(|error| Error::unknown(why(error)))?;
+    let (trial, took) = measured.map_err(|error| device_error(Kind::Unknown, asked, &error))?;
     let handshake = link.device().handshake();
     let line = (device, asked.baud);
     let report = Report::new(line, &trial, took, handshake, cluster.as_ref());
@@ -71,14 +72,15 @@ pub(crate) fn run(asked: &Cable) -> Result<u8, Error> {
     Ok(report.exit_code())
 }
 
-fn remedy(asked: &Cable, error: &io::Error) -> &'static str {
-    match error.kind() {
+fn device_error(kind: Kind, asked: &Cable, cause: &io::Error) -> Error {
+    let error = Error::new(kind, format!("{}: {cause}", asked.device.display()));
+    match cause.kind() {
         _ if !asked.device.exists() => {
-            "\n  try: plug the adapter in, and ls /dev/ttyUSB* /dev/ttyACM* /dev/ttyS*"
+            error.hint("plug the adapter in, and ls /dev/ttyUSB* /dev/ttyACM* /dev/ttyS*")
         }
-        io::ErrorKind::PermissionDenied => "\n  try: sudo, or become a member of group dialout",
-        io::ErrorKind::NotFound => "\n  try: end the program that uses it",
-        _ => "",
+        io::ErrorKind::PermissionDenied => error.hint("sudo, or become a member of group dialout"),
+        io::ErrorKind::NotFound => error.hint("end the program that uses it"),
+        _ => error,
     }
 }
 

@@ -98,7 +98,7 @@ pub(crate) fn run(asked: &Rotate, access: &Access, tools: &Tools) -> Result<(), 
     if let Err(std::fs::TryLockError::WouldBlock) = lock.try_lock() {
         return Err(Error::refused("another `kodo rotate` is running for this file"));
     }
-    let named = Named::in_file(&asked.file, &cluster).map_err(Error::refused)?;
+    let named = Named::in_file(&asked.file, &cluster)?;
     let certificates = Certificates::of(&cluster, &asked.file)
         .filter(|certificates| certificates.mode() != TlsMode::Off);
     let access = &access.with_file(&asked.file);
@@ -107,7 +107,7 @@ pub(crate) fn run(asked: &Rotate, access: &Access, tools: &Tools) -> Result<(), 
         cluster.witness.is_some() || !matches!(step, Step::AddWitnessKey | Step::RemoveWitnessKey)
     };
     let steps: Vec<_> = STEPS.into_iter().filter(|(step, _)| is_needed(*step)).collect();
-    let resumed = Secrets::resume(&asked.file).map_err(Error::refused)?;
+    let resumed = Secrets::resume(&asked.file)?;
     // The cluster file may have been edited since an interruption.
     let mut is_confirmed = asked.yes || resumed.is_none();
     let mut secrets = match resumed {
@@ -121,8 +121,7 @@ pub(crate) fn run(asked: &Rotate, access: &Access, tools: &Tools) -> Result<(), 
             say("Testing that this host can build the image.\n");
             image::try_build(&asked.file, &asked.content, tools)
                 .map_err(|why| Error::refused(format!("{why}\nNothing was changed.")))?;
-            Secrets::create(&asked.file, &cluster, rotation.own_authority())
-                .map_err(Error::refused)?
+            Secrets::create(&asked.file, &cluster, rotation.own_authority())?
         }
     };
     for (n, (step, what)) in (1..).zip(&steps) {

@@ -11,6 +11,7 @@ use kodo_sys::machine::random;
 use serde::{Deserialize, Serialize};
 
 use super::Step;
+use crate::error::Error;
 use crate::local::api_certificates::{Certificates, PUBLIC_MODE};
 use crate::local::file::{SECRET_MODE, read, replace};
 
@@ -25,14 +26,16 @@ pub(super) struct Named {
 
 impl Named {
     /// Fails if the cluster key or the witness's key is written in the cluster file itself.
-    pub(super) fn in_file(file: &Path, cluster: &Cluster) -> Result<Named, String> {
+    pub(super) fn in_file(file: &Path, cluster: &Cluster) -> Result<Named, Error> {
         let path = |secret, table: &str| {
             let found = cluster.secret_files.iter().find(|named| named.kind == secret);
             found.map(|named| file.with_file_name(&named.path)).ok_or_else(|| {
-                format!(
-                    "[{table}] has its key in the cluster file, which this command does not edit\n  \
-                     try: move the 64 digits to a file {table}.key, and write key_file = \"{table}.key\""
-                )
+                Error::refused(format!(
+                    "[{table}] has its key in the cluster file, which this command does not edit"
+                ))
+                .hint(format!(
+                    "move the 64 digits to a file {table}.key, and write key_file = \"{table}.key\""
+                ))
             })
         };
         let witness = cluster.witness.as_ref().map(|_| path(FileKind::Witness, "witness"));
@@ -64,13 +67,13 @@ fn directory(file: &Path) -> PathBuf {
 
 impl Secrets {
     /// Loads the secrets and the progress of an interrupted rotation. `None` if there is none.
-    pub(super) fn resume(file: &Path) -> Result<Option<Secrets>, String> {
+    pub(super) fn resume(file: &Path) -> Result<Option<Secrets>, Error> {
         let path = directory(file).join(STATE);
         let Some(text) = read(&path)? else { return Ok(None) };
         let state = serde_json::from_str(&text).map_err(|_| {
             let remedy =
                 "delete its directory, and follow \"By hand\" in docs/operate/key-rotation.md";
-            format!("{} is damaged\n  try: {remedy}", path.display())
+            Error::refused(format!("{} is damaged", path.display())).hint(remedy)
         })?;
         Ok(Some(Secrets { directory: directory(file), ..state }))
     }
@@ -80,7 +83,7 @@ impl Secrets {
         file: &Path,
         cluster: &Cluster,
         certificates: Option<&Certificates<'_>>,
-    ) -> Result<Secrets, String> {
+    ) -> Result<Secrets, Error> {
         let pair =
             |old: &Key| random().map(|new| [old.clone(), Key(new)]).map_err(|why| why.to_string());
         let witness = cluster.witness.as_ref();
@@ -99,7 +102,8 @@ impl Secrets {
         if let Some(certificates) = certificates {
             certificates.in_directory(secrets.directory.join(TLS)).create()?;
         }
-        secrets.save().map(|()| secrets)
+        secrets.save()?;
+        Ok(secrets)
     }
 
     fn save(&self) -> Result<(), String> {

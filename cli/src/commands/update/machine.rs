@@ -13,6 +13,7 @@ use std::time::Duration;
 use kodo_api::Trial;
 
 use super::report::Report;
+use crate::error::Error;
 
 /// Time for a node to boot, up to three times, or to end its trial.
 const BOOT: Duration = Duration::from_secs(30 * 60);
@@ -55,9 +56,9 @@ pub(super) enum Action {
     Request(usize, Request),
     /// All nodes run the new image and are healthy.
     Succeed,
-    Fail(String),
+    Fail(Error),
     /// Give up on a node that does not answer.
-    Unreachable(String),
+    Unreachable(Error),
 }
 
 /// A request to a node, which has an [`Outcome`].
@@ -149,7 +150,7 @@ pub(super) struct Machine {
     /// The latest refusal to leave, until it has been shown.
     refusal: Option<String>,
     /// Why the update cannot go on.
-    failure: Option<String>,
+    failure: Option<Error>,
     rebooted: bool,
 }
 
@@ -208,8 +209,10 @@ impl Machine {
                 Phase::Choose
             }
             (Phase::Upload(n), Outcome::Refused(why) | Outcome::Lost(why)) => {
-                self.failure =
-                    Some(format!("{} did not take the image: {why}", self.nodes[n].name));
+                self.failure = Some(Error::refused(format!(
+                    "{} did not take the image: {why}",
+                    self.nodes[n].name
+                )));
                 Phase::Failed
             }
             (Phase::Drain(n), Outcome::Refused(_)) => Phase::Leave(n),
@@ -218,7 +221,8 @@ impl Machine {
             (Phase::Withdraw(n, true), _) => Phase::Revert(n),
             (Phase::Withdraw(..) | Phase::Revert(_), _) => Phase::Failed,
             (Phase::Choose, Outcome::Refused(why) | Outcome::Lost(why)) => {
-                self.failure = Some(format!("the last rollback was not cleared: {why}"));
+                self.failure =
+                    Some(Error::refused(format!("the last rollback was not cleared: {why}")));
                 Phase::Failed
             }
             _ => Phase::Choose,
@@ -236,7 +240,10 @@ impl Machine {
     fn decide(&mut self, now: Duration, reports: &[Option<Report>]) -> Option<Action> {
         let n = match self.phase {
             Phase::Choose => return self.choose(now, reports),
-            Phase::Failed => return Some(Action::Fail(self.failure.clone().unwrap_or_default())),
+            Phase::Failed => {
+                let unexplained = || Error::refused("the update has failed");
+                return Some(Action::Fail(self.failure.clone().unwrap_or_else(unexplained)));
+            }
             Phase::Undo(n) | Phase::Withdraw(n, _) => {
                 return Some(Action::Request(n, Request::Clear));
             }
@@ -281,8 +288,9 @@ impl Machine {
             }
             Phase::Leave(_) if report.guarded && !self.goal.served && !staged => {
                 let name = &report.name;
-                self.failure =
-                    Some(format!("another update has replaced the image sent to {name}"));
+                self.failure = Some(Error::refused(format!(
+                    "another update has replaced the image sent to {name}"
+                )));
                 self.enter(now, Phase::Failed)
             }
             Phase::Leave(_) if forced => Some(Action::Request(n, Request::Halt)),
@@ -328,9 +336,10 @@ impl Machine {
         };
         Some(match waited < BOOT {
             true => Action::Wait(format!("{name} {what}")),
-            false => {
-                Action::Fail(format!("{name} is not back after 30 minutes\n  try: its console"))
-            }
+            false => Action::Fail(
+                Error::refused(format!("{name} is not back after 30 minutes"))
+                    .hint("look at its console"),
+            ),
         })
     }
 
@@ -399,10 +408,10 @@ impl Machine {
                 let recent = silences.any(|silent| silent < RECENT);
                 let patience = if node.switched || recent { BOOT } else { ANSWER };
                 let what = format!("{name} does not answer");
-                let advice = "try: power it on; or name the others alone, with --accept-outage";
+                let advice = "power it on; or name the others alone, with --accept-outage";
                 return Some(match lasted < patience {
                     true => Action::Wait(what),
-                    false => Action::Unreachable(format!("{what}\n  {advice}")),
+                    false => Action::Unreachable(Error::unknown(what).hint(advice)),
                 });
             }
             Condition::NoDisk if lasted < RECOVER => {
@@ -425,17 +434,21 @@ impl Machine {
             Condition::Outdated if node.switched => {
                 let reason =
                     report.and_then(|report| report.rollback.as_ref()).or(node.defect.as_ref());
-                return Some(Action::Fail(format!(
-                    "{name} rolled back to its old image: {}\n  \
-                     try: correct the image; no further node was changed",
-                    reason.map_or("the new image did not boot, or was replaced", |reason| reason)
-                )));
+                let reason =
+                    reason.map_or("the new image did not boot, or was replaced", |reason| reason);
+                let error =
+                    Error::refused(format!("{name} rolled back to its old image: {reason}"));
+                return Some(Action::Fail(
+                    error.hint("correct the image; no further node was changed"),
+                ));
             }
             Condition::Outdated => return None,
         };
         Some(match lasted < patience {
             true => Action::Wait(format!("{name} {what}")),
-            false => Action::Fail(format!("{name} {what}\n  try: kodo log, on {name}")),
+            false => Action::Fail(
+                Error::refused(format!("{name} {what}")).hint(format!("kodo log --node {name}")),
+            ),
         })
     }
 }
@@ -466,9 +479,9 @@ impl Node {
     }
 }
 
-fn stays(name: &str, why: &str) -> String {
-    format!(
-        "{name} keeps its image, because it cannot leave without an outage: {why}\n  \
-         try: correct that and run this command again; or add --accept-outage"
-    )
+fn stays(name: &str, why: &str) -> Error {
+    Error::refused(format!(
+        "{name} keeps its image, because it cannot leave without an outage: {why}"
+    ))
+    .hint("correct that and run this command again; or add --accept-outage")
 }

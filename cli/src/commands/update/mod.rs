@@ -136,8 +136,7 @@ pub(crate) fn in_order(asked: &Update, nodes: Vec<Authority>, login: &Login) -> 
                     .server
                     .map_or(Ok(()), |server| server.accept().map_err(Error::refused));
             }
-            Action::Fail(why) => return Err(Error::refused(why)),
-            Action::Unreachable(why) => return Err(Error::unknown(why)),
+            Action::Fail(error) | Action::Unreachable(error) => return Err(error),
         }
         reports = upgrade.poll(&mut peers)?;
     }

@@ -214,7 +214,7 @@ impl World {
                     assert!((0..self.nodes.len()).all(done), "false success: {:?}", self.nodes);
                     return Some(Ok(()));
                 }
-                Action::Fail(why) | Action::Unreachable(why) => return Some(Err(why)),
+                Action::Fail(why) | Action::Unreachable(why) => return Some(Err(why.to_string())),
             }
         }
         None
@@ -312,6 +312,6 @@ fn an_unhealthy_network_booted_node_is_withdrawn_and_rebooted() {
         machine.handle(later, Outcome::Done, None);
     }
     assert!(
-        matches!(machine.step(later, &reports), Action::Fail(why) if why.contains("www failed"))
+        matches!(machine.step(later, &reports), Action::Fail(why) if why.cause.contains("www failed"))
     );
 }
