@@ -9,12 +9,12 @@ use crate::error::{DONE, Error};
 use crate::interrupt;
 use crate::local::tools::tools;
 
-/// What a command changes, with the state that an interruption leaves.
+/// What a command changes. The text is printed if the command is interrupted.
 enum Effect {
     Nothing,
     OnThisHost(&'static str),
     OnTheCluster(&'static str),
-    /// A signal is its normal end.
+    /// The command is a server, which normally ends by a signal.
     Serves,
 }
 
@@ -53,7 +53,7 @@ fn effect(command: &Command) -> Effect {
         | Support(_)
         | Capture(_)
         | Man { .. } => {
-            Effect::OnThisHost("What it was writing may be incomplete. No node was changed.")
+            Effect::OnThisHost("Its output files may be incomplete. No node was changed.")
         }
         Apply(_) => Effect::OnTheCluster("No node was changed."),
         Drain { .. } => {
@@ -92,7 +92,7 @@ fn effect(command: &Command) -> Effect {
         | Halt(_)
         | Balancer(_)
         | Certificate(_) => Effect::OnTheCluster(
-            "What the nodes have received so far is carried out: see `kodo status`.",
+            "Commands that the nodes have already received are carried out: see `kodo status`.",
         ),
     }
 }

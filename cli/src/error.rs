@@ -96,7 +96,7 @@ impl Error {
     }
 }
 
-/// A cause without a hint is a refusal.
+/// Converts a plain message to an error of kind `Refused`, without a hint.
 impl From<String> for Error {
     fn from(cause: String) -> Error {
         Error::refused(cause)

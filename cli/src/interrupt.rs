@@ -8,7 +8,7 @@ use std::time::Duration;
 use signal_hook::consts::{SIGINT, SIGTERM};
 use signal_hook::iterator::Signals;
 
-/// Time for printing the state. Standard error may be a full pipe.
+/// Timeout for printing the message, because standard error may be a full pipe.
 const PRINTING: Duration = Duration::from_secs(1);
 
 static STATE: Mutex<&str> = Mutex::new("Nothing was changed.");
@@ -44,7 +44,8 @@ fn ignored_signals() -> Option<u64> {
     u64::from_str_radix(mask.trim(), 16).ok()
 }
 
-/// Sets the description of what an interruption leaves from now on.
+/// Sets the message that is printed if the command is interrupted from now on. The message
+/// describes the state that the command leaves behind.
 pub(crate) fn leaves(state: &'static str) {
     *STATE.lock().unwrap_or_else(PoisonError::into_inner) = state;
 }

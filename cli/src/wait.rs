@@ -5,17 +5,17 @@ use std::time::{Duration, Instant};
 
 use crate::output::terminal::Progress;
 
-/// The pause between two polls. It doubles up to the longest.
+/// The first pause between two polls. Each pause is twice as long, up to `LONGEST_PAUSE`.
 const FIRST_PAUSE: Duration = Duration::from_millis(125);
 pub(crate) const LONGEST_PAUSE: Duration = Duration::from_millis(500);
 
-/// What is still awaited. It is shown as the progress.
+/// A description of what the command is waiting for, shown as its progress line.
 pub(crate) type Pending = String;
 
 /// Waits without a progress line.
 pub(crate) const QUIETLY: Pending = String::new();
 
-/// Polls `condition` until it returns a result. After `patience`, returns what was pending last.
+/// Polls `condition` until it returns `Ok`. After the timeout `patience`, returns its last error.
 pub(crate) fn until<T>(
     patience: Duration,
     mut condition: impl FnMut() -> Result<T, Pending>,

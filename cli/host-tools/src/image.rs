@@ -86,9 +86,10 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
     }
     let cluster = args.cluster.as_deref().unwrap_or(Path::new(DEFAULT_FILE));
     if args.out.is_none() && args.to.is_none() && !cluster.ends_with(DEFAULT_FILE) {
-        return Err(
-            format!("name a directory with --out, because `out` is for {DEFAULT_FILE}").into()
-        );
+        return Err(format!(
+            "name a directory with --out, because only {DEFAULT_FILE} has a default"
+        )
+        .into());
     }
     let open = |path| TargetDisk::at(path, &plan::load(cluster)?.0, args.erase);
     let target = args.to.as_deref().map(open).transpose()?;
@@ -104,7 +105,7 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
         disk => disk?,
     };
     let kept = args.out.clone().or_else(|| target.is_none().then(|| cluster.with_file_name("out")));
-    // Otherwise the files go to a temporary directory, because they contain the cluster key.
+    // Files that are not kept go to a temporary directory, because they contain the cluster key.
     let (scratch, cache);
     let out = match &kept {
         Some(out) => out,

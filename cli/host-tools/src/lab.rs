@@ -145,7 +145,8 @@ fn start(args: &Args, tools: &Tools, home: &Path, log: &Path) -> Result<Lab> {
             (built.boot, Some(cluster), built.memory)
         }
     };
-    // Half as much again, for the services and for the unpacked form in which the lab boots the image.
+    // Add 50 % to the minimum memory: for the services, and because the lab boots the image
+    // unpacked.
     let enough = u32::try_from((least + least / 2) >> 20)?.max(Options::default().memory_mb);
     let mut options = Options {
         dir: Some(log.to_owned()),
@@ -201,7 +202,8 @@ fn start_witness(cluster: &Path, tools: &Tools, lab: &Lab) -> Result {
     })?)
 }
 
-/// The cluster file to run, by default that of this directory, or else the example.
+/// Chooses the cluster file: `--cluster`, then `cluster.toml` in the current directory, then the
+/// example.
 fn cluster(args: &Args, home: &Path) -> Result<PathBuf> {
     if let Some(cluster) = &args.cluster {
         return Ok(cluster.clone());
@@ -246,7 +248,7 @@ fn fit(options: &mut Options, path: &Path, boot: &Boot) {
             options.probe.connect_only();
         }
     }
-    // Requests at the client's rate would leave an application no time for people.
+    // Full requests at the test client's rate would overload an application, so only connect.
     if served(&cluster).is_some_and(is_application) {
         options.probe.connect_only();
     }
@@ -260,7 +262,7 @@ fn fit(options: &mut Options, path: &Path, boot: &Boot) {
     options.gateway = cluster.ping;
 }
 
-/// Whether a service probably computes its pages.
+/// Whether a service probably generates its pages dynamically, which makes requests expensive.
 fn is_application(service: &Service) -> bool {
     service.layout().is_some()
         || service.kind.root().is_some_and(|root| matches!(root.origin.get_ref(), Origin::Oci(_)))

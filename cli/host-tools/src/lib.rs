@@ -18,7 +18,7 @@ use kodo_image::program::Programs;
 pub use host::{Host, Need};
 pub use progress::Steps;
 
-/// The cluster file of a command that names none.
+/// The cluster file that is used if the command line does not name a file.
 pub const DEFAULT_FILE: &str = "cluster.toml";
 
 /// The result of a command. Its error is a message for people.

@@ -5,7 +5,7 @@ use kodo_image::progress::{Progress, Total};
 use std::io::IsTerminal;
 use std::time::{Duration, Instant};
 
-/// Without a terminal, a long step names its next item after this time.
+/// Without a terminal, a step prints its current item after this long without output.
 const SILENCE: Duration = Duration::from_secs(30);
 
 /// Prints to standard error. Standard output is for the command itself.
@@ -16,7 +16,7 @@ pub struct Steps {
     step: String,
     since: Instant,
     reported_at: Instant,
-    /// All steps for packages share one line.
+    /// Whether the current step handles packages. All such steps share one line of output.
     is_packages_step: bool,
     has_packages_line: bool,
 }

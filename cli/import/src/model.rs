@@ -1,4 +1,4 @@
-//! The old site in kodo's terms. It knows neither the readers nor the writer.
+//! The model of the old site, in kodo's terms. It depends on neither the readers nor the writer.
 
 pub(crate) mod agents;
 pub(crate) mod balancer;

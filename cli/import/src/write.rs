@@ -32,7 +32,7 @@ use refused::validate;
 
 use crate::model::draft::{Draft, Fault, Group, Member, Note, Place, Weight};
 
-/// The source port of the connections that are followed through the result.
+/// The source port of the sample connections that are traced through the new cluster file.
 const CLIENT_PORT: u16 = 50_000;
 /// Limit of addresses in `ping`.
 const PINGS: usize = kodo_netstack::limits::TARGETS;

@@ -98,7 +98,7 @@ const OFFLINE: [&str; 16] = [
 
 pub(super) const EXIT_STATUS: &str = "Exit status: 0 done or healthy; 1 refused or degraded; 2 no node answered, or none accepted the token; 64 invalid command line.";
 
-/// The whole command line, with its help.
+/// Builds the clap definition of `kodo`, with the commands grouped by task in its help.
 pub(crate) fn command() -> Command {
     let kodo = Cli::command();
     let connection =

@@ -1,6 +1,6 @@
 //! How to reach the nodes: their addresses, the token, and the authority of their certificates.
 //!
-//! Options come first, then variables, then the cluster file and the files beside it.
+//! Order of precedence: options, environment variables, the cluster file and the files beside it.
 
 use std::env;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
@@ -38,7 +38,8 @@ pub(crate) struct Access {
     /// Use HTTPS with this authority [default: that of the cluster file]
     #[arg(long, global = true, env = "KODO_CA", value_name = "FILE", value_parser = clap::builder::OsStringValueParser::new(), help_heading = CONNECTION)]
     ca: Option<std::ffi::OsString>,
-    /// Whether the command changes the cluster. It then names the cluster that it has found.
+    /// Whether the command changes the cluster. Such a command prints and verifies the cluster's
+    /// name.
     #[arg(skip)]
     pub(crate) is_changing: bool,
     /// The cluster file without its secrets, or the parser's report.
@@ -55,7 +56,7 @@ pub(crate) struct Access {
 pub(crate) struct Target {
     /// Its name, or the address that the operator has typed.
     label: String,
-    /// They are tried in turn.
+    /// The addresses of the node's API, in the order in which they are tried.
     pub(crate) addresses: Vec<Authority>,
 }
 
@@ -65,7 +66,8 @@ impl Access {
         self.cluster.as_deref().unwrap_or(Path::new(DEFAULT_FILE))
     }
 
-    /// The same access, for a command that has a cluster file as its argument.
+    /// Returns a copy that uses `file` as the cluster file, for commands that take it as an
+    /// argument.
     pub(crate) fn with_file(&self, file: &Path) -> Access {
         Access {
             cluster: Some(file.to_owned()),
@@ -75,6 +77,7 @@ impl Access {
         }
     }
 
+    /// Loads the cluster file without its secrets, on first use. The error is the parser's report.
     fn loaded(&self) -> Result<&Cluster, &String> {
         let load = || {
             load_without_secrets(self.file())
@@ -152,6 +155,8 @@ impl Access {
         self.node.is_empty() || self.node.iter().any(|name| cluster.node_by_name(name).is_some())
     }
 
+    /// Selects the nodes of `--node`, or else all nodes of `cluster`. If a command changes nodes
+    /// found in the cluster file, also prints the cluster's name once.
     fn targets_in(&self, cluster: &Cluster) -> Result<Vec<Target>, Error> {
         if self.is_changing && self.finds_nodes_in(cluster) {
             static NAMED: Once = Once::new();
@@ -228,8 +233,9 @@ impl Access {
         }
     }
 
-    /// The cluster file's authority, if the file requires TLS and the command is for its nodes. A host
-    /// that poses as a node would claim to accept HTTP, and so get the token.
+    /// The path of the cluster's certificate authority, if the cluster file requires TLS and the
+    /// command targets its nodes. Without this, a host posing as a node could offer plain HTTP and
+    /// receive the token.
     fn required_authority(&self) -> Option<PathBuf> {
         let cluster = self.loaded().ok()?;
         let certificates =
@@ -280,8 +286,9 @@ impl Access {
             .ok_or_else(|| Error::usage("the token is empty or contains invalid characters"))
     }
 
-    /// The token beside the cluster file. It goes only to that cluster's nodes, and to loopback
-    /// addresses if this directory has a lab, or if `--ca` verifies the far end of a tunnel.
+    /// The path of the token file beside the cluster file. Fails unless every target is a node of
+    /// that cluster or a trusted loopback address. Loopback is trusted if this directory has a lab,
+    /// or if `--ca` verifies the far end of a tunnel.
     fn default_token_file(&self) -> Result<PathBuf, Error> {
         let file = self.file().with_file_name(TOKEN_FILE);
         let hint = "--token-file FILE, or KODO_TOKEN in the environment";

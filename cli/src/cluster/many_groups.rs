@@ -57,7 +57,7 @@ pub(crate) fn allow(groups: usize, nodes: &[&Status], keeps_slots: bool) -> Resu
 /// Checks that the cluster of these nodes may boot an image of release 0.1.0.
 ///
 /// # Errors
-/// Why it may not, and what to do.
+/// If the cluster has more groups than release 0.1.0 supports.
 pub(crate) fn allow_old_image(nodes: &[&Status]) -> Result<(), Error> {
     match nodes.iter().find(|status| status.groups.len() > FEW_GROUPS) {
         Some(Status { groups, .. }) => Err(Error::refused(format!(

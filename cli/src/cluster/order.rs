@@ -33,7 +33,7 @@ pub(crate) fn send(client: &Client, order: &Order, message: &str) -> Result<(), 
     }
 }
 
-/// Returns one line about which of these nodes have stored the command.
+/// Waits briefly until `nodes` have stored the command. Returns a line that reports the result.
 fn await_storage(client: &Client, nodes: &[String]) -> String {
     let mut stored = Vec::new();
     let _ = wait::until(PATIENCE, || {

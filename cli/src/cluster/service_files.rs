@@ -23,8 +23,9 @@ fn read(path: &Path, cluster: &Cluster, service: &Service) -> Option<Result<Vec<
     files.map_err(|error| format!("service {}: {error}", service.name)).transpose()
 }
 
-/// For `kodo check`: refuses secrets among the pages, and returns warnings. Files that cannot be read
-/// may be generated later.
+/// For `kodo check`: searches the files that services publish for secrets, and returns warnings.
+/// Unreadable files cause only a warning, because they may be generated later; for a proxy they are
+/// an error.
 ///
 /// # Errors
 /// The file that would publish a secret.

@@ -207,7 +207,7 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
             .and_then(|()| if stream.buffer().is_empty() { out.flush() } else { Ok(()) })
         {
             Err(why) if why.kind() == io::ErrorKind::BrokenPipe => {
-                break Ok("its reader has left".to_owned());
+                break Ok("the pipe was closed".to_owned());
             }
             Err(why) => break Err(Error::refused(format!("cannot write the capture: {why}"))),
             Ok(()) => summary.packets += u64::from(kind == PACKET),

@@ -95,7 +95,7 @@ pub(crate) fn wait(
     })?;
     let late = |what| {
         Error::unknown(format!("gave up: {what}"))
-            .hint("kodo certificate; only a group that runs orders one")
+            .hint("kodo certificate; a certificate is ordered only while its group runs")
     };
     ended.map_err(late)?.map_err(Error::refused)
 }

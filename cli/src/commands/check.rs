@@ -1,4 +1,4 @@
-//! `kodo check`: validates a cluster file, and prints what this host can find beyond the parser.
+//! `kodo check`: validates a cluster file and the files that it names on this host.
 
 use std::path::Path;
 

@@ -32,7 +32,7 @@ const TLS: &str =
     "tls = \"required\"                # `kodo keygen --tls FILE` creates the certificates";
 /// The secrets of services in the examples. Each gets its own random value, in this order.
 const EXAMPLE_SECRETS: [&str; 3] = ["kodo-example-root", "kodo-example-key", "kodo-example"];
-/// The cluster file of an example that is a directory.
+/// The path suffix of the cluster file in an example that has several files.
 const MAIN: &str = "/cluster.toml";
 /// Random bytes of a service's password.
 const PASSWORD_BYTES: usize = 16;
@@ -175,7 +175,7 @@ fn example(name: &str, path: &Path) -> Result<String, String> {
     ))
 }
 
-/// The cluster file, followed by the files that it names.
+/// Generates an example's files with new secrets: first the cluster file, then the files it names.
 fn example_files(name: &str, text: &str, path: &Path) -> io::Result<Vec<NewFile>> {
     let secret = |name: &str, line: String| NewFile {
         path: path.with_file_name(name),

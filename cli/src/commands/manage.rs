@@ -6,6 +6,7 @@ use crate::cluster::access::Access;
 use crate::cluster::order;
 use crate::error::Error;
 
+/// Runs `kodo manage` if `on` is set, and otherwise `kodo unmanage`.
 pub(crate) fn run(group: String, on: bool, access: &Access) -> Result<(), Error> {
     let message = match on {
         true => format!("{group} is managed again"),

@@ -1,4 +1,4 @@
-//! One module for each command. A command may use another one, but never in a circle.
+//! One module for each command. Commands may use each other, but without dependency cycles.
 
 pub(crate) mod alert;
 pub(crate) mod apply;

@@ -53,5 +53,5 @@ pub(crate) fn run(image: &Path, directory: &Path) -> Result<(), Error> {
         "this release refuses that cluster file, so some of its secrets may be missing";
     is_complete
         .then_some(())
-        .ok_or_else(|| Error::refused(incomplete).hint("the `kodo` that built the image"))
+        .ok_or_else(|| Error::refused(incomplete).hint("use the `kodo` that built the image"))
 }

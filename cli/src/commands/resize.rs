@@ -119,7 +119,7 @@ pub(crate) fn run(asked: &Resize, access: &Access, tools: &Tools) -> Result<(), 
     let grows = new.cluster.nodes.len() > old.cluster.nodes.len();
     let (small, large) = if grows { (old, new) } else { (new, old) };
     let rule = large.cluster.resizing_with(&small.cluster).map_err(|why| {
-        refusal(why, "docs/operate/resizing.md has the conditions, and a way with an outage")
+        refusal(why, "docs/operate/resizing.md has the conditions, and a method with an outage")
     })?;
     let lock = std::fs::File::open(&large.path).map_err(Error::refused)?;
     if let Err(std::fs::TryLockError::WouldBlock) = lock.try_lock() {
@@ -198,7 +198,7 @@ impl Change<'_> {
             if is_diskless || status.image.as_ref().is_none_or(|image| image.slot == NETWORK) {
                 return Err(refusal(
                     &format!("{name} did not boot from a kodo.img with a working state partition"),
-                    "docs/operate/resizing.md has a way with an outage",
+                    "docs/operate/resizing.md describes another method, which needs an outage",
                 ));
             }
         }

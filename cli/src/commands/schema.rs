@@ -77,7 +77,7 @@ fn add(table: &mut Value, key: &Key) {
     }
 }
 
-/// The meaning and the default.
+/// Describes a key without Markdown links: its meaning, followed by its default.
 fn description(Key { description, .. }: &Key) -> String {
     let default = description.default.as_ref().map(|default| format!(" Default: {default}."));
     without_links(&format!("{}{}", description.meaning, default.unwrap_or_default()))

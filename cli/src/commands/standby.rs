@@ -6,6 +6,7 @@ use crate::cluster::access::Access;
 use crate::cluster::order;
 use crate::error::Error;
 
+/// Runs `kodo standby` if `on` is set, and otherwise `kodo online`.
 pub(crate) fn run(node: String, on: bool, access: &Access) -> Result<(), Error> {
     let message = format!("{node} is {}", if on { "on standby" } else { "online" });
     order::send(&access.any()?, &Order::Standby { node, on }, &message)

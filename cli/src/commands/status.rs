@@ -63,6 +63,8 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<u8, Error> {
 /// The first node that answers, and its status.
 type Answer = Result<(Client, Status), Failure>;
 
+/// Fetches the status from the first node that answers, and checks it against the other nodes. The
+/// outer error means that the options or local files are unusable.
 fn read(access: &Access) -> Result<Answer, Error> {
     let client = access.any()?;
     let others = access.each()?.filter_map(|(client, _)| client.status().ok());

@@ -1,4 +1,5 @@
-//! `kodo timeline`: one failover, told by the events of all nodes, and the latest unplanned reboots.
+//! `kodo timeline`: shows one failover from the events of all nodes, and the latest unplanned
+//! reboots.
 
 use std::fmt::Write as _;
 
@@ -11,7 +12,7 @@ use crate::error::Error;
 use crate::output::terminal::print;
 use crate::output::text::{printable, time_of_day};
 
-/// Unplanned reboots that are shown.
+/// The maximum number of unplanned reboots that are shown.
 const REBOOTS: usize = 5;
 
 /// Arguments of `kodo timeline`.
@@ -68,6 +69,7 @@ fn describe(failover: &Failover) -> String {
     text
 }
 
+/// Formats the latest unplanned reboots, one on each line.
 fn reboots(events: &[Event]) -> String {
     let all =
         Vec::from_iter(events.iter().filter(|event| event.kind == EventKind::UnplannedReboot));

@@ -134,7 +134,8 @@ impl<'a> Certificates<'a> {
         self.directory.join(format!("{}.pem", node.name))
     }
 
-    /// `complete`: also for new nodes and addresses.
+    /// Issues the node certificates that are due. With `complete`, also covers new nodes and
+    /// addresses.
     fn issue(&self, complete: bool) -> Result<String, Error> {
         let path = self.directory.join(KEY);
         let key = KeyPair::from_pem(&read(&path)?.unwrap_or_default())

@@ -11,7 +11,7 @@ use kodo_config::Cluster;
 /// Random bytes of a token: 160 bits, 40 characters to copy.
 pub(crate) const TOKEN_BYTES: usize = 20;
 
-/// The secrets and images that commands write, and the usual names of secret files.
+/// `.gitignore` patterns for the secrets and images that kodo writes, and for common secret files.
 const PATTERNS: &str = "*.key *.pem *.password *.token *.env *.community *.url *.rotation/ /tls/ /out/ /new/ /.lab/ /.cache/";
 
 const HEADING: &str = "# kodo's secrets, and images, which contain them";
@@ -31,6 +31,7 @@ pub(crate) fn ignore(beside: &Path, paths: &[String]) -> String {
     }
 }
 
+/// Appends the lines that the file does not contain yet, and `HEADING` if it is missing.
 fn append(path: &Path, lines: impl Iterator<Item = String>) -> io::Result<()> {
     let mut file = OpenOptions::new().append(true).create(true).open(path)?;
     let old = String::from_utf8_lossy(&fs::read(path)?).into_owned();

@@ -28,7 +28,8 @@ pub(crate) enum Detail {
     Verbose,
 }
 
-/// Groups, nodes, paths and alerts. `members` has the addresses of the VIPs, if they are known.
+/// Formats the groups, nodes, paths and alerts of a status. `members` supplies the addresses of the
+/// VIPs, and may be empty.
 pub(crate) fn render_status(
     status: &Status,
     members: &BTreeMap<String, MemberInfo>,

@@ -70,7 +70,7 @@ pub(crate) enum Command {
     /// Switches one machine; `None` for all machines.
     Power(Switch, Option<String>),
     Heat(String, u8),
-    /// Cuts a cable, with the time after which its carrier falls.
+    /// Cuts a cable. With a delay, the carrier is lost only after that delay.
     Cut(String, Option<Duration>),
     /// Puts a cable back and ends its faults; `None` for all cables.
     Heal(Option<String>),

@@ -24,7 +24,8 @@ impl Lab {
         self.cable_found(cable, done)
     }
 
-    /// Cuts a cable whose ends report the lost carrier only after `delay`, as gigabit copper does. Returns then.
+    /// Cuts a cable whose ends report the lost carrier only after `delay`, as gigabit copper does.
+    /// Frames are dropped at once. Blocks for `delay`.
     pub fn cut_late(&self, cable: &str, delay: Duration) -> Result<()> {
         self.fault(cable, &Direction::Both, |faults| faults.drop = true)?;
         std::thread::sleep(delay);

@@ -20,7 +20,8 @@ const KIND: [u8; 16] = [
     0xaf, 0x3d, 0xc6, 0x0f, 0x83, 0x84, 0x72, 0x47, 0x8e, 0x79, 0x3d, 0x69, 0xd8, 0x47, 0x7d, 0xe4,
 ];
 
-/// Creates a disk with partitions of these names. The state partition has so many mebibytes.
+/// Creates a disk with a partition for each name in `volumes`. `state` gives the name and the size
+/// in MiB of an optional state partition.
 pub fn make(path: &Path, state: Option<(&str, u64)>, volumes: &[String]) -> Result<()> {
     let what = format!("cannot make the disk {}", path.display());
     let mut options = File::options();

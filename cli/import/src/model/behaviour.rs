@@ -1,4 +1,5 @@
-//! What the old site did for its clients, whatever of it is converted. The new cluster file is checked against this.
+//! What the old site did for its clients, including the parts that cannot be converted. The new
+//! cluster file is checked against this record.
 
 use std::net::IpAddr;
 
@@ -15,11 +16,11 @@ pub(crate) struct Behaviour {
     pub(crate) flows: Vec<Flow>,
     /// keepalived's checks that no service has taken over.
     pub(crate) watches: Vec<Watch>,
-    /// The interfaces whose lost carrier moved the VIPs.
+    /// The tracked interfaces: the VIPs moved when one of them lost its carrier.
     pub(crate) tracked: Vec<(Interface, Place)>,
 }
 
-/// Ports at which the old machines answered.
+/// An address and a range of ports on which the old machines listened.
 #[derive(Clone, Debug)]
 pub(crate) struct Listener {
     pub(crate) place: Place,
@@ -31,11 +32,12 @@ pub(crate) struct Listener {
     pub(crate) is_udp: bool,
     /// The recipe of its program; `None` for a balancer or proxy.
     pub(crate) recipe: Option<&'static str>,
-    /// The cluster file names these ports, and so opens them in a filter.
+    /// Whether the cluster file lists these ports, so that a packet filter opens them.
     pub(crate) is_listed: bool,
 }
 
 impl Listener {
+    /// Whether other hosts can reach this listener: it is not bound to a loopback address.
     pub(crate) fn is_public(&self) -> bool {
         !self.address.is_some_and(|address| address.is_loopback())
     }
@@ -49,11 +51,12 @@ impl Listener {
 #[derive(Clone, Debug)]
 pub(crate) struct Server {
     pub(crate) place: Place,
-    /// As the old file has it.
+    /// The server's address as written in the old file.
     pub(crate) written: String,
     pub(crate) host: Host,
     pub(crate) port: Option<u16>,
-    /// The position of its balancer or proxy among the listeners; `None` if a service's own files name it.
+    /// The index in `listeners` of the balancer or proxy in front of this server. `None` if the
+    /// server is named in a service's own configuration files.
     pub(crate) behind: Option<usize>,
 }
 
@@ -71,7 +74,7 @@ pub(crate) struct Flow {
     pub(crate) place: Place,
     pub(crate) was: String,
     pub(crate) packet: Packet,
-    /// The rule that translated its source.
+    /// The place and the text of the rule that translated the connection's source address.
     pub(crate) translation: Option<(Place, String)>,
 }
 
@@ -92,7 +95,8 @@ pub(crate) struct Watch {
 }
 
 impl Draft {
-    /// Adds the balancers and proxies to the behaviour, before the writer can leave any out.
+    /// Records the balancers and proxies, with their servers, in `behaviour`. Must run before the
+    /// writer, which may drop some of them.
     pub(crate) fn record_front_ends(&mut self) {
         let Behaviour { listeners, servers, .. } = &mut self.behaviour;
         let mut add = |place: &Place,

@@ -272,7 +272,7 @@ impl Draft {
         self.say(super::reasons::weight(why), place, what, why);
     }
 
-    /// Reports what a request log still needs.
+    /// Adds a note that request logs need a `[[syslog]]` server, because nodes have no log files.
     pub(crate) fn request_log(&mut self, place: &Place) {
         self.dropped(place, "the file with the log of requests", "a node has no log files, so `request_log` sends the lines to syslog servers: add a `[[syslog]]`");
     }

@@ -1,4 +1,4 @@
-//! A fence device. It has no password, so none can reach any output.
+//! A fence device. The model stores no password, so that no output can contain a password.
 
 use std::net::IpAddr;
 

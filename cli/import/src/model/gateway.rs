@@ -1,4 +1,4 @@
-//! What shows that the old machines were routers, and between which interfaces.
+//! Detects whether the old machines were routers, and between which interfaces they routed.
 
 use kodo_config::cluster::Cidr;
 
@@ -7,11 +7,12 @@ use super::firewall::packets::Field;
 use super::firewall::{Hook, Rule, Verdict};
 use super::network::Interface;
 
-/// How the names of interfaces for containers, virtual machines and tunnels begin.
+/// Name prefixes of the interfaces of containers, virtual machines and tunnels.
 const VIRTUAL: &str = "docker br- veth virbr vnet lxc lxd cni cali flannel podman tap tun wg ppp vti ipsec zt tailscale";
 
 impl Rule {
-    /// The one IPv4 network or address that it names as source or destination.
+    /// The IPv4 network or address that this rule matches as source or destination (`side`). `None`
+    /// unless the rule names exactly one.
     pub(crate) fn network(&self, side: Field) -> Option<Cidr> {
         let [only] = &self.packets[side].networks(true)[..] else { return None };
         let (address, prefix) =
@@ -19,7 +20,7 @@ impl Rule {
         Some(Cidr { address, prefix: prefix.unwrap_or(32) })
     }
 
-    /// The Ethernet interfaces that it names for one side of a packet's way.
+    /// The Ethernet interfaces that this rule matches as input or output interface (`side`).
     pub(crate) fn named(&self, side: Field) -> impl Iterator<Item = Interface> {
         let names = self
             .interfaces
@@ -46,7 +47,8 @@ impl Draft {
                 .filter(move |chain| chain.hook == Some(hook))
                 .flat_map(|chain| chain.all_rules(&self.chains))
         };
-        // Where all else is forwarded, the exceptions name the interfaces.
+        // If the default policy forwards everything, rules that block traffic also reveal the
+        // routed interfaces.
         let is_open =
             !self.chains.iter().any(|chain| chain.hook == Some(Hook::Forward) && chain.drops);
         let forwarding = of_hook(Hook::Forward).filter(|rule| {
@@ -67,18 +69,20 @@ impl Draft {
         translating.chain(forwarding).filter(is_between_lans).collect()
     }
 
-    /// The interface on which the old machines hid the inside hosts.
+    /// Finds the uplink: the output interface of the first general source NAT rule.
     pub(crate) fn uplink(&self) -> Option<Interface> {
         self.routing_rules()
             .into_iter()
             .filter(|rule| matches!(rule.verdict, Verdict::Source(_)))
-            // A rule for one destination leads inside clients back to an inside server.
+            // A rule for a single destination is hairpin NAT, from inside clients to an inside
+            // server.
             .filter(|rule| rule.network(Field::To).is_none())
             .find_map(|rule| rule.named(Field::Out).next())
     }
 
-    /// Joins the groups with a router's VIPs, unless one already has a VIP on each of their interfaces.
-    /// On different nodes, answers would miss their connection's state.
+    /// Merges the groups that hold a router's VIPs, unless one group already has a VIP on each
+    /// interface. If the VIPs ran on different nodes, replies would reach a node that does not
+    /// track their connection.
     pub(crate) fn join_routers(&mut self) {
         if self.forwards.is_none() || (!self.chains.is_empty() && self.routing_rules().is_empty()) {
             return;

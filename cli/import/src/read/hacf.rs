@@ -257,6 +257,8 @@ fn slowest(
     }
 }
 
+/// Sets the draft's timing. `times` holds `keepalive`, `deadtime`, `warntime` and `initdead`.
+/// `missing` means that no `ha.cf` was given.
 fn set_timing(draft: &mut Draft, times: [Option<(Time, Place)>; 4], missing: bool) {
     let [_, deadtime, ..] = &times;
     let place = deadtime.as_ref().map(|(_, place)| place.clone());

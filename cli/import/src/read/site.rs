@@ -26,7 +26,7 @@ pub(crate) enum Program {
 impl Program {
     pub(crate) const ALL: [Program; 3] = [Program::Haproxy, Program::Nginx, Program::Unbound];
 
-    /// Also that of its recipe, and of its directory in `/etc`.
+    /// The program's name, which is also the name of its recipe and of its directory in `/etc`.
     pub(super) fn name(self) -> &'static str {
         ["haproxy", "nginx", "unbound"][self as usize]
     }
@@ -194,7 +194,7 @@ impl Site<'_> {
     fn add_server(&mut self, place: &Place, written: &str) {
         let (host, ports) = host_and_ports(written);
         let host = match host {
-            // HAProxy takes a missing address for the one that the client used.
+            // Without an address, HAProxy connects to the address that the client connected to.
             "" | "*" | "0.0.0.0" if ports.is_some() => Host::Address([127, 0, 0, 1].into()),
             _ if host.is_empty() || host.contains('$') => return,
             _ if self.sockets.iter().any(|own| host.split(':').any(|part| part == own)) => return,
@@ -216,7 +216,7 @@ impl Site<'_> {
         });
     }
 
-    /// Has the program's standard output sent to the syslog servers.
+    /// Turns on `request_log`, which sends the program's standard output to the syslog servers.
     fn keep_log(&mut self, place: &Place) {
         if !std::mem::replace(&mut self.logs_requests, true) {
             self.draft.request_log(place);

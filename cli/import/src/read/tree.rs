@@ -31,7 +31,7 @@ pub(crate) struct Tree<'a> {
     given: &'a [File<'a>],
     /// The program's directory on the old machine, and on this host. Each ends with a slash, or is empty.
     home: (String, &'a str),
-    /// The directory of relative paths on a node, and on this host.
+    /// The base directory of relative paths: its path on a node, and its path on this host.
     prefix: Option<(&'static str, &'a str)>,
     /// By their old paths.
     files: BTreeMap<String, Source>,
@@ -54,7 +54,7 @@ fn roots<'a>(home: &'a str, usual: &str) -> impl Iterator<Item = &'a str> {
         home.rmatch_indices('/').map(|(at, _)| at + 1).chain([0]).map(|at| home.split_at(at));
     let is_top = move |below: &str| match below.split_once('/') {
         Some(("etc", _)) => true,
-        // This host's own /opt may have any copy.
+        // Require the program's name: this may be the host's own `/opt` with an unrelated copy.
         Some(("usr" | "opt", rest)) => {
             !program.is_empty() && rest.split('/').take(3).any(|name| name.starts_with(program))
         }
@@ -99,7 +99,8 @@ impl<'a> Tree<'a> {
         tree
     }
 
-    /// A program that was built from source has `PREFIX/conf/`. Maps the prefix that it has on a node to that one.
+    /// If the configuration is in `PREFIX/conf/`, as for a program built from source, maps paths
+    /// below `on_node` to `PREFIX` on this host.
     pub(crate) fn set_prefix(&mut self, on_node: &'static str) {
         self.prefix = self.home.1.strip_suffix("conf/").map(|here| (on_node, here));
     }

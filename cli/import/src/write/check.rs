@@ -1,5 +1,6 @@
-//! Follows all that the old site did through the new cluster file, as `kodo explain packet` does. Reports what
-//! ends nowhere, at a sample page, or at a program that ran on the old machines.
+//! Traces the old site's traffic through the new cluster file, as `kodo explain packet` does.
+//! Reports traffic that now reaches nothing, gets a sample page, or needs a program that ran on the
+//! old machines and was not imported.
 
 use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
@@ -18,13 +19,13 @@ struct Check<'a> {
     draft: &'a mut Draft,
     old: &'a Behaviour,
     cluster: Cluster,
-    /// The lines whose loss the conversion has reported, with a more exact cause.
+    /// The source lines that the conversion has already reported as lost, with a more exact cause.
     explained: BTreeSet<Place>,
 }
 
 /// Adds a note for each difference between the draft's behaviour and the cluster file `text`.
 pub(crate) fn check(draft: &mut Draft, text: &str) {
-    // The writer has made sure that it is accepted.
+    // The writer has already checked that the parser accepts `text`.
     let Ok(cluster) = super::refused::parse(text) else { return };
     let explained = draft
         .notes
@@ -35,15 +36,16 @@ pub(crate) fn check(draft: &mut Draft, text: &str) {
     let old = &draft.behaviour.clone();
     let mut check = Check { draft, old, cluster, explained };
     old.flows.iter().for_each(|flow| check.flow(flow));
-    // A listener may admit only some clients. The filter's conversion has compared those as sets.
+    // Check the listeners without the filter, which may admit only some clients. The filter's
+    // conversion has already compared the old and new sets of clients.
     let has_filter = check.cluster.filter.take().is_some();
     let answers =
         Vec::from_iter(old.listeners.iter().map(|listener| check.listener(listener, has_filter)));
     for server in old.servers.iter().filter(|server| server.behind.is_none_or(|at| answers[at])) {
         check.server(server);
     }
-    check.sample_pages();
-    check.hidden_programs();
+    check.report_sample_pages();
+    check.report_hidden_programs();
     check.report_lost_tracking();
 }
 
@@ -56,6 +58,7 @@ fn has_recipe(service: &Service, name: &str) -> bool {
 }
 
 impl Check<'_> {
+    /// Traces a packet that arrives at `port` of the first node.
     fn follow(&self, packet: Packet, port: Option<&str>) -> Option<Journey> {
         follow(&self.cluster, self.cluster.nodes.first()?, packet, port).ok()
     }
@@ -78,12 +81,14 @@ impl Check<'_> {
         self.cluster.services.iter().filter(|service| service.files.is_none())
     }
 
+    /// Reports a loss, unless the conversion has already reported one for this line.
     fn lost(&mut self, place: &Place, what: &str, why: &str) {
         if !self.explained.contains(place) {
             self.draft.lost(place, what, why);
         }
     }
 
+    /// Reports a routed connection that is no longer forwarded, or has lost its source NAT.
     fn flow(&mut self, Flow { place, was, packet, translation }: &Flow) {
         let example = format!("a connection from {} to {}", packet.from.ip(), packet.to);
         match (self.follow(*packet, None), translation) {
@@ -96,12 +101,13 @@ impl Check<'_> {
             (Some(Journey { fate: Fate::Forwarded, .. }), _) => {}
             (journey, _) => {
                 let fate = journey.map_or("without a route".to_owned(), |journey| journey.text);
-                self.lost(place, was, &format!("{example} is now {fate}. It needs `forward = true` on both ports, and in a `[[filter.allow]]`"));
+                self.lost(place, was, &format!("{example} is now {fate}. To forward it, set `forward = true` on both ports and in a `[[filter.allow]]`"));
             }
         }
     }
 
-    /// Returns whether clients still reach it.
+    /// Reports a listener that clients can no longer reach. Returns `true` if it is still
+    /// reachable.
     fn listener(&mut self, listener: &Listener, has_filter: bool) -> bool {
         let Listener { place, was, address, ports: (first, last), is_udp, recipe, is_listed } =
             listener;
@@ -125,7 +131,7 @@ impl Check<'_> {
                 "all nodes run the same files, and only one has this address: listen on a VIP, or on all addresses"
             }
             None => {
-                "no VIP that is imported has its address: add that to the cluster's old files, or listen on a VIP"
+                "no VIP that is imported has its address: add the address as a VIP to the cluster's old files, or listen on a VIP"
             }
             Some(vip) if !is_delivered(vip) && !self.cluster.services.iter().any(is_in_files) => {
                 "nothing in the cluster file answers there: add a `[[service]]`, `[[proxy]]` or `[[balancer]]` with this port"
@@ -151,6 +157,8 @@ impl Check<'_> {
         false
     }
 
+    /// Reports a server that ran on an old machine and was not imported, or that is missing from
+    /// its balancer or proxy.
     fn server(&mut self, server @ Server { place, written, host, port, behind }: &Server) {
         let what = format!("the server {written}");
         let address = if let Host::Address(address) = host { Some(*address) } else { None };
@@ -186,7 +194,7 @@ impl Check<'_> {
         }
     }
 
-    /// Whether the balancer or proxy in the place of `front` has this server.
+    /// Whether the new balancer or proxy that replaces `front` has this server.
     fn is_behind(&self, front: &Listener, server: &Server) -> bool {
         let port = front.ports.0;
         let balancers = self
@@ -211,7 +219,8 @@ impl Check<'_> {
         })
     }
 
-    fn sample_pages(&mut self) {
+    /// Reports the services that serve their recipe's sample page instead of the old site.
+    fn report_sample_pages(&mut self) {
         for member in self.draft.groups.clone().iter().flat_map(|group| &group.members) {
             let Member::Service(old) = member else { continue };
             let remedy = match old.recipe {
@@ -246,8 +255,8 @@ impl Check<'_> {
         (!vips.is_empty()).then(|| format!("nothing answers at {}", vips.join(", ")))
     }
 
-    /// Reports the programs that stood behind one that is not imported.
-    fn hidden_programs(&mut self) {
+    /// Reports the programs that listen only on loopback, and whose front end was not imported.
+    fn report_hidden_programs(&mut self) {
         let silence = self.unanswered_vips();
         let is_used = |listener: &Listener| {
             listener.is_public()
@@ -264,6 +273,8 @@ impl Check<'_> {
         }
     }
 
+    /// Reports the keepalived checks that were not imported, and whether each `track_interface` is
+    /// still tracked.
     fn report_lost_tracking(&mut self) {
         let effect =
             self.unanswered_vips().map(|silence| format!(", so {silence}")).unwrap_or_default();

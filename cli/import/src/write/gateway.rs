@@ -1,4 +1,5 @@
-//! Gives a router a VIP on each interface that had none, such as its uplink or a DMZ. That makes it a LAN.
+//! Gives a router a VIP on each interface that had none, such as its uplink or a DMZ. An interface
+//! needs a VIP to become a LAN of the cluster.
 
 use std::collections::BTreeSet;
 use std::net::IpAddr;
@@ -15,8 +16,9 @@ use crate::model::network::{Interface, Vip};
 /// The name of an uplink that no rule names.
 const UPLINK: &str = "uplink";
 
+/// Adds a placeholder VIP on each routed interface that has no VIP.
 pub(super) fn add_vips(draft: &mut Draft, known: &Known) {
-    // A VIP without an interface may be on any of them.
+    // A VIP that names no interface could be on any interface, so nothing is added in that case.
     let is_certain = draft.forwards.is_some() && draft.vips().all(|vip| vip.interface.is_some());
     let home = draft
         .groups
@@ -38,7 +40,7 @@ pub(super) fn add_vips(draft: &mut Draft, known: &Known) {
         }
         let is_uplink = uplink.as_ref() == Some(&interface) || interface.name == UPLINK;
         let Some(Cidr { address, prefix }) =
-            choose(draft, &rules, &interface, is_uplink.then_some(known))
+            guess_address(draft, &rules, &interface, is_uplink.then_some(known))
         else {
             return;
         };
@@ -67,7 +69,7 @@ fn lans(draft: &Draft) -> Vec<Net> {
     Vec::from_iter(draft.vips().map(|vip| Net::usual(vip.address, vip.prefix)))
 }
 
-/// The network that a rule hides by source NAT.
+/// The inside network to which a rule applies source NAT.
 fn hidden(rule: &Rule) -> Option<Net> {
     let from = rule.network(Field::From).filter(|_| {
         matches!(rule.verdict, Verdict::Source(_)) && rule.network(Field::To).is_none()
@@ -75,7 +77,8 @@ fn hidden(rule: &Rule) -> Option<Net> {
     Some(Net::usual(from.address, Some(from.prefix)))
 }
 
-/// The second interface of a router that hides a network, if its files name only one.
+/// Invents the second interface of a NAT router whose files name only one. Returns the source NAT
+/// rule and the new interface.
 fn unnamed_side<'a>(
     draft: &Draft,
     rules: &'a [Rule],
@@ -101,7 +104,7 @@ fn unnamed_side<'a>(
     Some((rule, Interface::parse(name)?))
 }
 
-/// Reports the private networks that rules name, and to which the nodes know no way.
+/// Reports the private networks that rules name, and that no LAN or specific route covers.
 fn report_unknown_networks(draft: &mut Draft, rules: &[Rule]) {
     let mut known = lans(draft);
     known.extend(
@@ -121,8 +124,9 @@ fn report_unknown_networks(draft: &mut Draft, rules: &[Rule]) {
     }
 }
 
-/// The best guess of an address on that interface. Only an uplink gets the operator's additions.
-fn choose(
+/// Guesses an address for a VIP on `interface`. `uplink` is `Some` only for the uplink, and holds
+/// the addresses that the operator gave on the command line.
+fn guess_address(
     draft: &Draft,
     rules: &[Rule],
     interface: &Interface,

@@ -148,7 +148,7 @@ impl Client {
         Client { nodes, login: login.clone(), agent, streams: false }
     }
 
-    /// The same client, for one of its nodes.
+    /// Returns a copy of this client that contacts only `node`.
     pub(crate) fn only(&self, node: Authority) -> Client {
         Client { nodes: vec![node], ..self.clone() }
     }
@@ -198,7 +198,8 @@ impl Client {
         }
     }
 
-    /// [Waits](wait::until) for a condition of the status, which is `None` while no node answers.
+    /// [Polls](wait::until) the status until `condition` returns `Ok`. `condition` gets `None`
+    /// while no node answers. The inner error is a timeout; the outer error is a failed request.
     pub(crate) fn watch<T>(
         &self,
         patience: Duration,

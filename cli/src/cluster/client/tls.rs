@@ -54,7 +54,8 @@ impl<In: Transport> Connector<In> for Tls {
         let conn = ClientConnection::new(Arc::clone(&self.0), name);
         let mut conn = conn.map_err(|error| failed(std::io::Error::other(error)))?;
         let mut sock = TransportAdapter::new(tcp.boxed(), to.current_time.clone());
-        // The short timeout for connecting skips a machine that is off. A busy one needs longer for TLS.
+        // The connect timeout is short, to skip a machine that is off. The TLS handshake gets more
+        // time, because the node may be busy.
         sock.set_timeout(NextTimeout { after: super::WHOLE.into(), ..to.timeout });
         conn.complete_io(&mut sock).map_err(failed)?;
         let buffers =

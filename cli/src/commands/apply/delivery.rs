@@ -27,7 +27,7 @@ use crate::interrupt::catch_interrupt;
 use crate::output::terminal::{Progress, say};
 use crate::wait;
 
-/// Interval of requests to all nodes, which undo their trials after a minute without one.
+/// Interval of keepalive requests. A node undoes its trials after a minute without a request.
 const REMINDER: Duration = Duration::from_secs(10);
 /// Time for a node to create a large root, during which it answers no request about files.
 const CREATION: Duration = Duration::from_secs(120);
@@ -44,9 +44,9 @@ pub(super) struct Delivery<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) served: &'a ServiceFiles,
     pub(super) deploys: &'a Deploys,
-    /// The nodes' differences.
+    /// The differences that each node has found between its cluster file and the new one.
     pub(super) read: &'a [FileRead],
-    /// The services that are started or checked in another way.
+    /// The services whose changes need a restart, or whose health check changes.
     pub(super) restarted: &'a [&'a Service],
 }
 
@@ -102,8 +102,8 @@ impl Delivery<'_> {
         }
     }
 
-    /// Has the nodes drop the content and undo their trials. A node that misses this does both by itself
-    /// after a while.
+    /// Asks the nodes to discard the uploaded content and undo their trials. A node that misses the
+    /// request does both after a timeout.
     pub(super) fn cancel(&self) {
         for node in self.nodes {
             let _ = self.exchange(node, &Message::Cancel);
@@ -144,8 +144,9 @@ impl Delivery<'_> {
         }
     }
 
-    /// Has one node try the files: if possible one that runs the service, and has none of its clients. A
-    /// restart then follows on the other nodes that run it, one at a time.
+    /// Runs the trial of a service on one node, preferably a node that runs the service but serves
+    /// none of its clients. If the change needs a restart, repeats the trial on the other nodes
+    /// that run the service, one at a time.
     fn try_service(&self, service: &Service, interrupted: &AtomicBool) -> Result<(), Error> {
         let name = &service.name;
         let users = groups_that_use(self.cluster, name);
@@ -164,7 +165,8 @@ impl Delivery<'_> {
         let failures = |status: &Status| group_of(status, name).map(|group| group.failures);
         let mut tried = BTreeMap::new();
         loop {
-            // The group may have moved, and an instance that has passed without clients may fail with them.
+            // Query the nodes again: the group may have moved, and an instance that passed its
+            // trial without clients may fail under load.
             let statuses = self.nodes.iter().map(|node| {
                 patiently(|| node.client.status()).map_err(|error| failed(node, error))
             });
@@ -195,7 +197,8 @@ impl Delivery<'_> {
         }
     }
 
-    /// Returns whether the running service has tried it.
+    /// Runs the trial of `service` on `node`, and prints the result. Returns `true` if the running
+    /// service passed its health check, and `false` if it was not tried while running.
     fn try_on(
         &self,
         node: &Node,
@@ -250,7 +253,7 @@ impl Delivery<'_> {
         if service.reload_signal.is_none() && service.kind.root().is_some() && probed && !is_version
         {
             say(&format!(
-                "{name} has no `reload_signal`: files that it reads only at its start take effect, untried, at the next one; see `restart_for_files`\n"
+                "{name} has no `reload_signal`: files that it reads only at its start take effect at its next start, without a trial; see `restart_for_files`\n"
             ));
         }
         Ok(probed)
@@ -260,6 +263,7 @@ impl Delivery<'_> {
         self.restarted.iter().any(|service| service.name == name)
     }
 
+    /// Sends a sealed message to a node and returns the reply. Retries while the node is busy.
     fn exchange(&self, node: &Node, message: &Message) -> Result<Message, Error> {
         let nonce = random().map_err(Error::refused)?;
         let sealed = message.seal(self.key, nonce).map_err(|_| unexpected(node))?;

@@ -81,7 +81,7 @@ pub(crate) struct Apply {
     pub(crate) lab: bool,
 }
 
-/// Applies a file, or only shows what it would change.
+/// Applies a file, or only shows what it would change. Returns whether there were differences.
 ///
 /// # Errors
 /// When this host or a node refuses the file, or no node could answer.
@@ -320,15 +320,17 @@ fn install(status: &Status) -> Install {
     applied(status).map_or(Install::Done, |applied| applied.install)
 }
 
-/// Whether a node reports such a change of a service.
-fn changes(read: &[FileRead], service: &str, is_such: fn(&api::Change) -> bool) -> bool {
+/// Whether any node reports a change of `service` that satisfies `predicate`.
+fn changes(read: &[FileRead], service: &str, predicate: fn(&api::Change) -> bool) -> bool {
     read.iter().any(|verdict| {
         verdict.has_change(|change| {
-            change.table == "service" && change.name == service && is_such(change)
+            change.table == "service" && change.name == service && predicate(change)
         })
     })
 }
 
+/// Whether a change makes a new version of a service: it needs a restart or alters the health
+/// check.
 fn is_new_version(change: &api::Change) -> bool {
     change.cost == api::Cost::Restart || change.key == "probe"
 }
@@ -338,6 +340,8 @@ fn unchanged(error: Error) -> Error {
     error.followed_by("The update was not applied: all nodes keep their previous files.")
 }
 
+/// Loads the cluster file, and builds the bundle for the nodes. `renew` first renews API
+/// certificates that expire soon. `is_lab` adapts the file to `kodo lab`, and renews nothing.
 fn read(path: &Path, renew: bool, is_lab: bool) -> Result<(Cluster, Bundle), Error> {
     // Prints errors with their lines, and makes the checks that only this host can make.
     let cluster = loaded(path)?;
@@ -368,7 +372,7 @@ fn check_missing(asked: &Apply, look_only: bool, nodes: &Nodes) -> Result<(), Er
             "{} did not answer, so the differences are unknown\n  {silent}",
             and(&left_out)
         ))
-        .hint("again when all nodes are back"));
+        .hint("repeat the command when all nodes are back"));
     }
     let mut flags = left_out.iter().map(|name| format!("--without {name}"));
     Err(Error::unknown(format!(
@@ -572,7 +576,7 @@ fn await_switch(
         let names = and(&Vec::from_iter(waiting.iter().map(|node| &node.name)));
         let dropped = if has_given_up { ", and dropped the staged file" } else { "" };
         Error::unknown(format!("{names} did not switch within {} s{dropped}", patience.as_secs()))
-            .hint("kodo status and kodo log there; apply the file again")
+            .hint("kodo status and kodo log on those nodes; apply the file again")
     })?
 }
 

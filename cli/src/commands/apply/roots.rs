@@ -1,7 +1,7 @@
 //! Builds the root file systems that the nodes lack.
 //!
-//! Only other settings or other files of this host cause a build. Debian's updates do not, so a change
-//! of the application never upgrades the database beside it.
+//! A root is rebuilt when its settings or its source files on this host change, but not when Debian
+//! updates a package. So a change of an application never upgrades its database too.
 
 use std::collections::BTreeMap;
 use std::path::Path;
@@ -21,6 +21,7 @@ use crate::error::Error;
 /// New roots by the names of their services.
 pub(super) type Deploys = BTreeMap<String, Deploy>;
 
+/// Builds the root file system of each service that is outdated or named by `--rebuild`.
 pub(super) fn build(asked: &Apply, cluster: &Cluster, nodes: &[Node]) -> Result<Deploys, Error> {
     let refused = |error: kodo_image::Error| Error::refused(error);
     let base = asked.file.parent().unwrap_or(Path::new(""));
@@ -53,17 +54,20 @@ pub(super) fn build(asked: &Apply, cluster: &Cluster, nodes: &[Node]) -> Result<
     Ok(deploys)
 }
 
-/// Whether all nodes can try and deploy versions.
+/// Whether all nodes run a release that can try and deploy new versions of services.
 pub(super) fn all_deploy(nodes: &[Node]) -> bool {
     nodes
         .iter()
         .all(|node| node.status.active.as_ref().is_some_and(|active| active.roots.is_some()))
 }
 
+/// The root file system that a node reports for `service`.
 fn reported<'a>(status: &'a Status, service: &str) -> Option<&'a ServiceRoot> {
     status.active.as_ref()?.roots.as_ref()?.get(service)
 }
 
+/// Whether a service's root must be rebuilt: its settings or source files have changed, the nodes
+/// have different roots, or a node has not installed the deployed content.
 fn is_outdated(service: &Service, base: &Path, nodes: &[Node]) -> bool {
     let roots =
         Vec::from_iter(nodes.iter().filter_map(|node| reported(&node.status, &service.name)));

@@ -12,7 +12,8 @@ use crate::error::Error;
 use crate::output::terminal::say;
 use crate::wait;
 
-/// A state must last this long, because a crash loop or a failover passes through all of them.
+/// A state counts only after this long, because a crash loop or a failover briefly shows every
+/// state.
 const STEADY: Duration = Duration::from_secs(3);
 
 /// The longest time for all services to restart, on one node after another.
@@ -31,7 +32,8 @@ pub(super) fn statuses(nodes: &[Node]) -> Vec<Status> {
     nodes.iter().filter_map(|node| node.client.status().ok()).collect()
 }
 
-/// Why a service does not start, unless it runs on some node.
+/// Returns the reported failure of a service as an error. `None` if there is no failure, or if the
+/// service runs on some node.
 pub(super) fn failure(statuses: &[Status], service: &str) -> Option<Error> {
     let mut problems = statuses.iter().flat_map(|status| &status.problems);
     let problem = problems
@@ -42,6 +44,8 @@ pub(super) fn failure(statuses: &[Status], service: &str) -> Option<Error> {
         .then(|| Error::refused(problem.text.clone()))
 }
 
+/// Waits until the states of `services` are steady.
+///
 /// # Errors
 /// If one of the services fails, or its state is unknown.
 pub(super) fn wait(nodes: &[Node], cluster: &Cluster, services: &[&Service]) -> Result<(), Error> {

@@ -13,7 +13,7 @@ use crate::wait;
 
 /// Time without progress after which a node is not waited for. It reports a hanging disk sooner.
 const PATIENCE: Duration = Duration::from_secs(45);
-/// A quicker write shows no progress.
+/// Progress is shown only once a write has taken this long.
 const USUAL_WRITE: Duration = Duration::from_secs(2);
 
 /// What is known of the update on one node's state partition.
@@ -142,7 +142,7 @@ fn await_write(node: &Node) -> Kept {
         } else if begun.elapsed() < USUAL_WRITE {
             Err(wait::QUIETLY)
         } else {
-            Err(format!("{} writes its state partition", node.name))
+            Err(format!("{} is writing its state partition", node.name))
         }
     });
     written.unwrap_or(Kept::Unknown)

@@ -150,7 +150,7 @@ fn start_clients(
         worst = worst.worst(outages);
         let first = chosen.len();
         for target in targets {
-            // One address for each port is enough, and a ping only stands in for ports.
+            // One address for each port is enough. Ping is used only if no port is reachable.
             let is_covered = |(_, other, _): &(_, Target, _)| match (target, other) {
                 (Target::Connect(new), Target::Connect(old)) => new.port() == old.port(),
                 _ => true,
@@ -187,7 +187,7 @@ fn start_clients(
             "this host reaches no VIP{}  ",
             report.untested_text()
         ))
-        .hint("a host in the clients' network, or --probe ADDR:PORT"));
+        .hint("run the drill from a host in the clients' network, or add --probe ADDR:PORT"));
     }
     let interval = INTERVAL * u32::try_from(chosen.len().div_ceil(4)).unwrap_or(1);
     Ok(chosen

@@ -21,7 +21,7 @@ use crate::wait;
 
 /// Time for the operator to restart the witness, and for its hold-off.
 const PATIENCE: Duration = Duration::from_secs(15 * 60);
-/// Time for an answer.
+/// Timeout of one query to the witness.
 const ANSWER: Duration = Duration::from_secs(1);
 /// Queries without an answer after which a key counts as refused.
 const TRIES: usize = 3;

@@ -23,7 +23,7 @@ use crate::output::terminal::Progress;
 
 /// The exit status after a failure of kodo itself, as with `timeout` and `docker run`.
 const FAILED: u8 = 125;
-/// The command gives up if no named node has had the service's group for so long.
+/// The command gives up when the service's group has been down on all named nodes for this long.
 const PATIENCE: Duration = Duration::from_secs(30);
 
 /// Arguments of `kodo run`.
@@ -43,6 +43,7 @@ struct Candidate {
     events: Events,
 }
 
+/// Runs the program on a node. Returns the program's exit status, or `FAILED` if kodo itself fails.
 pub(crate) fn run(asked: &Arguments, access: &Access) -> u8 {
     let attempt = || {
         let cluster = loaded(access.file()).map_err(Error::invalid_file)?;
@@ -58,6 +59,7 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> u8 {
     })
 }
 
+/// Checks that the service exists and has a root file system, and that the command is not too long.
 fn check(
     Arguments { service, command }: &Arguments,
     file: &Path,
@@ -83,19 +85,20 @@ fn check(
     Ok(())
 }
 
-/// A node's name, and its view of the service's group.
-fn look(client: &Client, service: &str) -> Result<(String, Group), Error> {
+/// Queries a node. Returns its name, and the status of the service's group on that node.
+fn query_group(client: &Client, service: &str) -> Result<(String, Group), Error> {
     let status = client.status()?;
     let unknown =
         || Error::refused(format!("{} has no service {service}: see `kodo diff`", status.node));
     Ok((status.node.clone(), group_of(&status, service).ok_or_else(unknown)?.clone()))
 }
 
-/// Opens a session with the node that runs the service. If there is none, any node may start it next.
+/// Opens a session with the node that runs the service. If no node runs it, opens a session with
+/// every node that answers, because any of them may start it next.
 fn reserve(service: &str, key: &Key, access: &Access) -> Result<Vec<Candidate>, Error> {
     let (mut nodes, mut failure) = (Vec::new(), None);
     for (client, _) in access.each()? {
-        match look(&client, service) {
+        match query_group(&client, service) {
             Ok((node, group))
                 if group.members.iter().all(|member| member.state == GroupState::Started) =>
             {
@@ -117,8 +120,8 @@ fn reserve(service: &str, key: &Key, access: &Access) -> Result<Vec<Candidate>, 
     nodes.into_iter().map(open).collect()
 }
 
-/// Waits until one node has started the members before the service. A group that failures keep down
-/// is given one more start.
+/// Waits until a node has started the group members that precede the service, and returns that
+/// node. If the group is down after failures, clears them once so that it starts again.
 fn first_ready(service: &str, mut candidates: Vec<Candidate>) -> Result<Candidate, Error> {
     let (began, mut progress) = (Instant::now(), Progress::new());
     let (mut seen_at, mut is_cleaned_up) = (began, false);
@@ -134,7 +137,7 @@ fn first_ready(service: &str, mut candidates: Vec<Candidate>) -> Result<Candidat
             }
             _ => {}
         }
-        let Ok((_, group)) = look(&requests.client, service) else { continue };
+        let Ok((_, group)) = query_group(&requests.client, service) else { continue };
         let has_failed =
             group.holder.is_none() && group.barred.is_some_and(|bar| bar.by == BarCause::Failure);
         if has_failed && !is_cleaned_up {
@@ -147,7 +150,7 @@ fn first_ready(service: &str, mut candidates: Vec<Candidate>) -> Result<Candidat
             break;
         }
         progress.say(
-            &format!("waiting for the members of {} before {service}", group.name),
+            &format!("waiting for the members of {} that precede {service}", group.name),
             began.elapsed(),
         );
     }
@@ -157,7 +160,7 @@ fn first_ready(service: &str, mut candidates: Vec<Candidate>) -> Result<Candidat
     .hint("name all nodes with --node; `kodo status` shows why a group is down"))
 }
 
-/// Passes input and output on, until the command ends. Returns its exit status.
+/// Relays standard input, output and error until the program ends. Returns its exit status.
 fn relay(Candidate { node, requests, mut events }: Candidate) -> Result<u8, Error> {
     let ((want, wanted), (fail, failed)) = (channel(), channel());
     std::thread::spawn(move || requests.send_input(&wanted).or_else(|error| fail.send(error)).ok());

@@ -12,25 +12,28 @@ use kodo_sys::machine::random;
 use crate::cluster::client::{Client, Failure, Stream};
 use crate::error::Error;
 
-/// A request without an answer is repeated for so long, after such pauses.
+/// How long an unanswered request is retried.
 const PATIENCE: Duration = Duration::from_secs(60);
+/// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(200);
 /// Bytes of one read of the standard input.
 const READ: usize = 64 << 10;
 
+/// The sending half of a session.
 pub(super) struct Requests {
     pub(super) client: Client,
     key: Key,
     serial: u64,
 }
 
-/// Dropping it ends the session.
+/// The receiving half of a session. Dropping it ends the session.
 pub(super) struct Events {
     stream: Stream,
     key: Key,
     serial: u64,
 }
 
+/// Converts a failure on this host to an `Error`.
 fn local(error: impl std::fmt::Display) -> Error {
     Error::refused(error)
 }
@@ -55,7 +58,8 @@ impl Events {
 }
 
 impl Requests {
-    /// The node carries a repeated request out once.
+    /// Sends a request, and retries if no answer arrives. Retries are safe: the node ignores
+    /// duplicates.
     pub(super) fn send(&mut self, request: &Request) -> Result<(), Error> {
         let sealed =
             request.seal(&self.key, self.serial, random().map_err(local)?).map_err(local)?;

@@ -220,7 +220,8 @@ fn read_slot(path: &Path) -> io::Result<Option<(String, Vec<u8>)>> {
     Ok((bytes.len() as u64 == label.length).then_some((label.image, bytes)))
 }
 
-/// The bytes of the FAT volume that begins with this page. One of its two counts of sectors is zero.
+/// Reads the size in bytes of a FAT file system from its boot sector in `page`. The 16-bit and the
+/// 32-bit sector counts can be added, because one of them is always zero.
 fn file_system_size(page: &[u8]) -> u64 {
     let field = |at: usize, bytes| {
         page.iter().skip(at).take(bytes).rfold(0, |number, byte| number << 8 | u64::from(*byte))

@@ -408,7 +408,7 @@ impl Machine {
                 let recent = silences.any(|silent| silent < RECENT);
                 let patience = if node.switched || recent { BOOT } else { ANSWER };
                 let what = format!("{name} does not answer");
-                let advice = "power it on; or name the others alone, with --accept-outage";
+                let advice = "power it on; or name only the other nodes, with --accept-outage";
                 return Some(match lasted < patience {
                     true => Action::Wait(what),
                     false => Action::Unreachable(Error::unknown(what).hint(advice)),
@@ -479,6 +479,7 @@ impl Node {
     }
 }
 
+/// The error for a node that is not updated, because its reboot would cause an outage.
 fn stays(name: &str, why: &str) -> Error {
     Error::refused(format!(
         "{name} keeps its image, because it cannot leave without an outage: {why}"

@@ -113,8 +113,8 @@ impl Configuration {
         })
     }
 
-    /// Whether a node with this image still runs an applied update. A release without deploys cannot read one
-    /// that has roots.
+    /// Whether a node keeps the applied configuration `active` after it boots this image. A release
+    /// that cannot deploy services cannot read a configuration with deployed roots.
     fn keeps(&self, active: &ActiveConfiguration) -> bool {
         active.image == self.active.image
             && deployed(active).all(|(name, _)| self.roots.contains_key(name))
@@ -141,6 +141,7 @@ impl Configuration {
     }
 }
 
+/// The root file systems that `kodo apply` has deployed, with the names of their services.
 fn deployed(active: &ActiveConfiguration) -> impl Iterator<Item = (&String, &ServiceRoot)> {
     active.roots.iter().flatten().filter(|(_, root)| root.deployed.is_some())
 }

@@ -61,7 +61,7 @@ impl Server {
                 return Ok(());
             }
             fs::create_dir_all(&other)?;
-            // An older release has no script to replace this one.
+            // An older release has no iPXE script, so remove the stale script from the slot.
             if other.join(IPXE).exists() && !self.new.join(IPXE).exists() {
                 fs::remove_file(other.join(IPXE))?;
             }

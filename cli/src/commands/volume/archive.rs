@@ -72,7 +72,7 @@ pub(super) fn run(
         true => Err(Error::refused(
             "files changed during the export: the archive is complete, but may be inconsistent",
         )
-        .hint("--stop, or the backup tool of the database")),
+        .hint("export with --stop, or use the backup tool of the database")),
         false => Ok(()),
     }
 }

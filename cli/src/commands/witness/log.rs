@@ -10,7 +10,7 @@ use kodo_api::Level;
 
 use super::server::Line;
 
-/// Lines that wait for a slow reader. Further ones are counted and dropped.
+/// The maximum number of queued lines. Further lines are counted and dropped.
 const QUEUED: usize = 1024;
 
 pub(super) struct Log {
@@ -23,7 +23,7 @@ impl Log {
         let (queue, lines) = mpsc::sync_channel::<String>(QUEUED);
         std::thread::Builder::new().spawn(move || {
             for line in lines {
-                // There is no other place to report this.
+                // Ignore a write error: there is nowhere to report it.
                 let _ = out.write_all(line.as_bytes());
             }
         })?;

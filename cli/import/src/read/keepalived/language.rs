@@ -32,7 +32,7 @@ pub(super) struct Source {
     pub(super) missing: Vec<(Place, String)>,
     /// The files that this one includes.
     pub(super) parts: BTreeSet<String>,
-    /// The `include` lines so far, and the files that they have matched.
+    /// The number of `include` lines read so far, plus the number of files that they matched.
     includes: usize,
 }
 

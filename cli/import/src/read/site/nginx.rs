@@ -144,7 +144,7 @@ pub(super) fn add_sites(site: &mut Site<'_>, files: &[File<'_>]) {
     }
 }
 
-/// The directory at which Debian's nginx begins relative paths.
+/// The directory against which Debian's nginx resolves relative paths.
 const PREFIX: &str = "/usr/share/nginx/";
 
 /// What all files have together.
@@ -180,10 +180,10 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
     site.tree.set_prefix(PREFIX);
     adapt_file(site, &mut seen, path, 0);
     if !seen.has_root {
-        // The default, which a proxy does not need.
+        // Copy the default document root if it exists. A pure proxy does not need it.
         _ = site.tree.add(&absolute(PREFIX, "html"));
     }
-    // Its servers are in files that were not found.
+    // No listener is known, so the `server` blocks must be in missing files. Assume port 80.
     if site.addresses.is_empty() && site.sockets.is_empty() && seen.has_http {
         site.add_listener(&site.tree.read(path).0, "", (80, 80), false);
     }
@@ -452,7 +452,8 @@ fn adapt_directive(
         }
         "access_log" if !is_remote && *value != "off" => {
             site.keep_log(place);
-            // The buffers of several workers would mix in a pipe.
+            // Drop the buffering options: buffered output of several workers would interleave in
+            // the pipe.
             let kept = rest.iter().filter(|word| {
                 !["buffer=", "flush=", "gzip"].iter().any(|key| word.starts_with(key))
             });

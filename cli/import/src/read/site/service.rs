@@ -126,8 +126,9 @@ fn add_on_all_nodes(draft: &mut Draft, mut service: Service, homes: &[usize]) {
     });
 }
 
-/// Takes keepalived's checks of a program's process, or else those that name it or one of its ports.
-/// Returns the keys of its health check.
+/// Removes from the draft the keepalived checks that this service's health check replaces: the
+/// checks of its process or, if there are none, the checks that mention its name or one of its
+/// ports. Returns the `[service.probe]` keys of the first removed check.
 fn take_watches(draft: &mut Draft, recipe: &str, ports: &BTreeSet<u16>) -> Words {
     let all = &mut draft.behaviour.watches;
     let names_it = |watch: &Watch| {

@@ -1,4 +1,5 @@
-//! Picks one connection for each old rule that routed, and each pair of LANs. Only now do those LANs have addresses.
+//! Picks a sample connection for each old forwarding rule and each pair of LANs. This is part of
+//! the writer, because the LANs have no addresses before then.
 
 use std::net::{IpAddr, Ipv6Addr};
 
@@ -14,9 +15,9 @@ use crate::model::firewall::{Hook, Verdict};
 use crate::write::CLIENT_PORT;
 use crate::write::network::is_unicast;
 
-/// Limit of connections. Each is followed through all rules.
+/// The maximum number of sample connections. Each is traced through all rules.
 const FLOWS: usize = 256;
-/// Addresses of a range that are tried for one that is not the cluster's own.
+/// How many addresses of a range are tried in search of an address that the cluster does not own.
 const CANDIDATES: usize = 64;
 
 impl Writer<'_> {
@@ -61,7 +62,8 @@ impl Writer<'_> {
         Ok(())
     }
 
-    /// One of these packets between hosts behind two LANs, and the set with only that packet.
+    /// Picks a packet from `packets` that goes from a host behind `from_lan` to a host behind
+    /// `to_lan`. Returns the packet, and a set that contains only this packet.
     fn sample(
         &self,
         packets: &Packets,
@@ -97,7 +99,7 @@ impl Writer<'_> {
         (!point.is_empty()).then_some((packet, point))
     }
 
-    /// One of these addresses that is on a LAN, or behind its routers.
+    /// Picks a host from `addresses` that is on `lan`, or else behind a gateway of `lan`.
     fn host_behind(&self, lan: u128, addresses: &Ranges) -> Option<IpAddr> {
         let own = Ranges::of([lan]);
         let near = addresses

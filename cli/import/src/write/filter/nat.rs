@@ -22,7 +22,7 @@ struct SourceNat {
 
 /// The keys that name the VIP in a `[[nat]]` table.
 fn vip_keys(vip: &Vip) -> Words {
-    // A placeholder stands only in its `[[vip]]`, so that the operator replaces it once.
+    // A placeholder address appears only in its `[[vip]]`, so the operator replaces it only once.
     let address = vip.doubt.is_none().then(|| ("address", quoted(vip.address)));
     [("vip", quoted(&vip.name))].into_iter().chain(address).collect()
 }
