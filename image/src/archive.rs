@@ -236,11 +236,12 @@ impl Tree {
         self.size_in_blocks_of(1)
     }
 
-    /// The same in a node's memory, where each file takes whole pages.
+    /// Bytes that all files occupy in a node's memory, where each file takes whole pages.
     pub(crate) fn resident_size(&self) -> u64 {
         self.size_in_blocks_of(4096)
     }
 
+    /// Bytes of all files, each rounded up to a multiple of `block`. Hard links count once.
     fn size_in_blocks_of(&self, block: u64) -> u64 {
         let names = self.names();
         let shared = |content: &Arc<Vec<u8>>| names[&Arc::as_ptr(content)].1;

@@ -424,6 +424,8 @@ fn keys_tree(plan: &Plan) -> Tree {
     tree
 }
 
+/// Places a service's root below `/srv`. For a deployable service, also adds the root's description
+/// and index.
 fn service_tree(plan: &Plan, wanted: &root::Wanted, root: &root::Built) -> Tree {
     let mut tree = Tree::default();
     tree.graft(&format!("srv/{}", root.name), root.tree.clone());

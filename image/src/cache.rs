@@ -57,8 +57,8 @@ impl Cache {
         self.put(key, &make(scratch.path())?)
     }
 
-    /// An empty directory on the cache's file system, removed when dropped. It may get a whole image, so
-    /// only this user can enter it.
+    /// Creates an empty directory on the cache's file system, which is removed when dropped. Only
+    /// this user can enter it, because it may hold a whole image with its secrets.
     pub fn scratch(&self) -> Result<tempfile::TempDir> {
         make_directory(&self.root)?;
         let scratch = tempfile::Builder::new()

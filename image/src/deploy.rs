@@ -17,17 +17,17 @@ use crate::progress::Progress;
 use crate::root::{Built, Wanted};
 use crate::{bytecode, file, root};
 
-/// A root for running nodes.
+/// A service's root file system, in the form in which `kodo apply` sends it to running nodes.
 #[derive(Debug)]
 pub struct Deploy {
     /// Its description.
     pub root: Root,
-    /// Its index and its files.
+    /// The content of the root's index and of each of its files, by content id.
     pub contents: HashMap<Id, Arc<Vec<u8>>>,
 }
 
-/// The digest of the files of this host from which a service's root is made. `base` is the cluster
-/// file's directory.
+/// Hashes the local inputs of a service's root: its program or container image, and the overlay of
+/// a custom recipe. `base` is the cluster file's directory.
 pub fn source(root: &cluster::Root, base: &Path) -> Result<u64> {
     let origin = match root.origin.get_ref() {
         Origin::Oci(path) | Origin::Program(path) => {
@@ -69,8 +69,9 @@ impl Deploy {
         Ok(Deploy::of(service, &wanted, &built))
     }
 
+    /// Indexes a root that has been built, and collects the content of its files.
     pub(crate) fn of(service: &Service, wanted: &Wanted, built: &Built) -> Deploy {
-        // The service's `files` change without the root.
+        // The service's `files` are left out, because they are updated independently of the root.
         let own = wanted
             .files
             .iter()

@@ -58,7 +58,7 @@ pub(crate) fn placed(
     })
 }
 
-/// Reads a file or a directory, which gets the path `name`.
+/// Reads the file or directory `source`. In the returned paths, `name` takes the place of `source`.
 pub(crate) fn served(source: &Path, name: &str) -> Result<Vec<kodo_config::files::File>> {
     kodo_config::files::read_as(source, name).map_err(|unread| {
         Error::file("read", &unread.path, &unread.error).next("correct `files` in the cluster file")

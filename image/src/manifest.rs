@@ -41,7 +41,7 @@ struct Content<'a> {
     link: Option<&'a str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     size: Option<usize>,
-    /// Absent, like the size, if a password could be guessed from it.
+    /// The hash and the size are omitted if they would help to guess a password in the file.
     #[serde(skip_serializing_if = "Option::is_none")]
     sha256: Option<String>,
     origin: &'a str,

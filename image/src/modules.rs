@@ -192,7 +192,9 @@ impl Library {
         Ok(selection)
     }
 
-    /// Refuses a module parameter that the kernel would ignore. Returns whether the word may have any effect.
+    /// Checks one kernel parameter. For `MODULE.NAME=VALUE`, fails if a loadable module has no
+    /// parameter `NAME`, and returns `false` if the kernel has no such module. Otherwise returns
+    /// `true`.
     pub(crate) fn check_parameter(&self, word: &str) -> Result<bool> {
         let name = normal(word.split('=').next().unwrap_or_default());
         let Some((module, parameter)) = name.split_once('.') else { return Ok(true) };
@@ -215,7 +217,7 @@ impl Library {
         match path.is_some_and(|path| path.to_string_lossy().contains("watchdog")) {
             true => Ok(()),
             false => Err(Error::new(format!("this kernel has no watchdog module {driver}")).next(
-                "correct `driver` in `[watchdog]`: docs/deploy/hardware.md lists those of Debian's kernel",
+                "correct `driver` in `[watchdog]`: docs/deploy/hardware.md lists the watchdog drivers of Debian's kernel",
             )),
         }
     }

@@ -44,7 +44,8 @@ pub struct Dependency {
 pub type Packages = BTreeMap<String, Package>;
 
 impl Package {
-    /// A file name for the cache. It has the hash, so that an altered lock file supplies no other build.
+    /// The package's file name in the cache. The name includes the hash, so that a package from an
+    /// altered lock file is never reused by another build.
     pub fn tag(&self) -> String {
         format!("{}_{}_{:.32}", self.name, self.version.replace(':', "%3a"), self.sha256)
     }

@@ -73,7 +73,8 @@ impl Repository {
         &self.cache
     }
 
-    /// Whether the build has a lock file without this package. `suite` replaces that of the build.
+    /// Whether the build uses a lock file that lacks the package `name`. If `suite` is given, it
+    /// overrides the build's suite.
     pub(crate) fn is_locked_without(&self, name: &str, suite: Option<Suite>) -> bool {
         let suites = [Some(suite.or(self.suite).unwrap_or_default()), None];
         self.lock

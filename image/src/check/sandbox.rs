@@ -32,7 +32,8 @@ impl Command<'_> {
         self.capture(root, time_limit, OUTPUT).map_err(Failure::Untested)
     }
 
-    /// The same with a limit for its output. The error says why this host cannot run the command.
+    /// Like `run`, but keeps up to `output_limit` bytes of output. The error explains why this host
+    /// cannot run the command.
     pub(crate) fn capture(
         &self,
         root: &Tree,

@@ -89,7 +89,8 @@ pub(super) fn script(place: &str, append: &str) -> String {
     format!("linux {place}/vmlinuz {append}\ninitrd {place}/initrd\nboot\nreboot\n")
 }
 
-/// iPXE's script for network boot, with the files beside it.
+/// The iPXE script for network boot. It loads the kernel and the initramfs from its own directory.
+/// `append` is the kernel's command line.
 pub(super) fn ipxe_script(append: &str) -> String {
     format!("#!ipxe\nkernel vmlinuz initrd=initrd {append}\ninitrd initrd\nboot\n")
 }

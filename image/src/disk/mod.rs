@@ -213,7 +213,7 @@ pub fn served(
     ])
 }
 
-/// The initramfs with one more archive, which has the name of its image.
+/// Appends an archive to `initrd`, with one file that contains the image's name.
 fn named(initrd: &[u8], image: &str) -> Result<Vec<u8>> {
     let mut tree = Tree::default();
     tree.directory("etc/kodo", 0o700);

@@ -1,6 +1,6 @@
 //! Joins kernel, initramfs and command line into one UEFI program: systemd's stub with three more
-//! sections, named as its documentation requires, and a fourth with a new entry point. Under BIOS, GRUB reads kernel and initramfs by
-//! their offset in the file.
+//! sections, named as its documentation requires, and a fourth with a new entry point. Under BIOS,
+//! GRUB reads kernel and initramfs by their offset in the file.
 
 use crate::error::{Error, Result};
 use object::LittleEndian as LE;
@@ -13,9 +13,9 @@ use object::{U16, U32, pod};
 const SECTOR: usize = 512;
 const PAGE: usize = 4096;
 
-/// The code before the stub's entry point. It sets `LoadOptionsSize` of this program to 0 (UEFI 2.10,
-/// section 9.1). Without Secure Boot, the stub takes any options of its loader in place of the command
-/// line, and iPXE always passes the file's name.
+/// Machine code that runs before the stub's entry point. It sets `LoadOptionsSize` of this program
+/// to 0 (UEFI 2.10, section 9.1). Without Secure Boot, the stub would replace the built-in command
+/// line with any options that its loader passes, and iPXE always passes the file's name.
 const DROP_OPTIONS: [&[u8]; 13] = [
     &[0x51, 0x52],             // push rcx (the image's handle); push rdx (the system table)
     &[0x48, 0x83, 0xec, 0x28], // sub rsp, 0x28
@@ -112,7 +112,8 @@ pub(super) fn join(stub: &[u8], append: &str, kernel: &[u8], initrd: &[u8]) -> R
     Ok(Uki { bytes, kernel: places[2], initrd: places[3] })
 }
 
-/// The section with [`DROP_OPTIONS`] for this address. Makes it the entry point.
+/// Builds the section with [`DROP_OPTIONS`], to be loaded at `address`. Sets `entry_point` to that
+/// code, which ends with a jump to the old entry point.
 fn entry_section(address: usize, entry_point: &mut U32<LE>) -> Result<Vec<u8>> {
     let mut section = [&LOADED_IMAGE[..], &DROP_OPTIONS.concat()].concat();
     let end = number(address + section.len() + size_of::<u32>())?;
@@ -121,6 +122,7 @@ fn entry_section(address: usize, entry_point: &mut U32<LE>) -> Result<Vec<u8>> {
     Ok(section)
 }
 
+/// Converts a size or an address to a 32-bit field of a PE header.
 fn number(value: usize) -> Result<U32<LE>> {
     let too_large =
         |_| Error::new("the image is too large for UEFI").because("it has more than 4 GB");

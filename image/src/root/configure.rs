@@ -9,7 +9,7 @@ use crate::archive::Tree;
 use crate::error::Result;
 
 const BUNDLE: &str = "etc/ssl/certs/ca-certificates.crt";
-/// Where OpenSSL looks for it.
+/// Where OpenSSL looks for the CA bundle.
 const OPENSSL_BUNDLE: &str = "usr/lib/ssl/cert.pem";
 const ZONES: &str = "usr/share/zoneinfo";
 
@@ -60,7 +60,8 @@ pub(super) fn package(tree: &mut Tree, package: &Package) -> Result<()> {
     Ok(())
 }
 
-/// The paths to keep of packages that are named only for their data, unless `kept` selects a part of it.
+/// Returns the data paths to keep for `ca-certificates` and `tzdata`, if `packages` names them.
+/// Omits a path if `kept` already selects files in it.
 pub(super) fn data_of(packages: &[String], kept: &BTreeSet<String>) -> Vec<String> {
     let data = [("ca-certificates", OPENSSL_BUNDLE), ("tzdata", ZONES)].into_iter();
     let named = data.filter(|(name, _)| packages.iter().any(|package| package == name));

@@ -10,6 +10,8 @@ use crate::error::{Error, Result};
 use crate::progress::Progress;
 use crate::source::{Source, SourceKind};
 
+/// Unpacks the container image at `path`, which messages call `shown`. Returns its files, its start
+/// settings, and its name and digest for the manifest.
 pub(super) fn read(
     path: &Path,
     shown: &str,
@@ -22,7 +24,7 @@ pub(super) fn read(
     progress.begin(&format!("unpack {shown}"), None);
     let step = |layer: usize, layers: usize| progress.item(&format!("layer {layer} of {layers}"));
     let image = oci::read(&mut std::io::BufReader::new(file), step).map_err(|fault| {
-        refuse(&fault).next("save it again: `podman save`, `docker save` and `skopeo copy … oci-archive:FILE` write what is read here")
+        refuse(&fault).next("save it again: `podman save`, `docker save` and `skopeo copy … oci-archive:FILE` write supported formats")
     })?;
     progress.end(&crate::report::size(image.tree.size()));
     let oci::Image { tree, run, .. } = image;
@@ -61,7 +63,8 @@ pub(super) fn read(
     Ok((tree, start, source))
 }
 
-/// The absolute path of a command, found as a shell would find it.
+/// Resolves `command` to an absolute path, as a shell would. `path` is the value of `PATH`, and
+/// `directory` is the working directory.
 pub(super) fn looked_up(tree: &Tree, command: &str, path: &str, directory: &str) -> Option<String> {
     if command.starts_with('/') {
         return Some(command.to_owned());

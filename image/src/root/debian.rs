@@ -28,7 +28,7 @@ use std::sync::Arc;
 pub struct Wanted<'a> {
     /// Names of the packages.
     pub packages: &'a [String],
-    /// Those of them that are kept whole, with their dependencies.
+    /// The subset of `packages` that is kept whole, with dependencies.
     pub whole: &'a [String],
     /// Patterns of files to keep.
     pub keep: &'a Patterns,
@@ -105,7 +105,8 @@ struct Pool<'a> {
 /// The files needed from the pool, and the missing ones.
 struct State {
     closure: Closure,
-    /// The part of it that must be complete. A script or a file of the operator may never run.
+    /// The part of `closure` in which a missing dependency is an error. It excludes files that may
+    /// never run, such as scripts and the operator's own files.
     required: Closure,
     /// Kept links without a target.
     dangling: BTreeSet<String>,
@@ -266,7 +267,8 @@ impl Pool<'_> {
     }
 }
 
-/// Adds the content of each directory that a kept path leads to. Returns the links without a target.
+/// Adds to `kept` the content of each directory that a kept path resolves to. Returns the dangling
+/// links.
 fn follow_links(tree: &Tree, kept: &mut BTreeSet<String>) -> BTreeSet<String> {
     let (mut open, mut dangling) = (Vec::from_iter(kept.iter().cloned()), BTreeSet::new());
     while let Some(path) = open.pop() {

@@ -55,7 +55,7 @@ pub struct Wanted {
     pub probe: ProbeKind,
     /// Its scheduled commands.
     pub(crate) jobs: Vec<Job>,
-    /// Its user, unless the root names one.
+    /// The service's default user id, which applies if the root names no user.
     pub(crate) own_user: u32,
     /// The lines of `/etc/hosts` for the nodes.
     pub(crate) hosts: String,
@@ -144,7 +144,8 @@ pub fn build(
 /// Builds the root; errors do not name the service.
 fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress) -> Result<Built> {
     let root = &wanted.root;
-    // First, so that a file that is replaced during the build still counts as new. The build explains errors better.
+    // Hash the inputs before the build, so that a file that is replaced meanwhile counts as changed
+    // next time. An error is returned only at the end, because the build's own errors are clearer.
     let source = crate::deploy::source(root, &wanted.base);
     let over = overlay(wanted)?;
     let beside = beside(root, &wanted.probe);
@@ -245,7 +246,8 @@ fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress
 }
 
 impl Wanted {
-    /// Whether a path is in a directory that gets its content only on a node.
+    /// Whether `path` is in a directory that gets its content at run time: a writable or persistent
+    /// directory, the volume, `/dev` or `/proc`.
     fn is_mounted(&self, path: &str) -> bool {
         let own =
             self.root.writable.iter().chain(&self.volume).chain(self.root.layout.persistent.keys());
@@ -288,7 +290,7 @@ fn check_references(
     Ok(())
 }
 
-/// Prints a note with the first items of a list, unless that is empty.
+/// Prints a note with `title` and the first of the `items`. Prints nothing if there are no items.
 fn note_some(progress: &mut dyn Progress, title: &str, items: &BTreeSet<String>) {
     const SHOWN: usize = 20;
     let more = (items.len() > SHOWN).then(|| format!("and {} more", items.len() - SHOWN));
@@ -389,7 +391,7 @@ fn prepare(
 ) -> Result<()> {
     put(tree, Agent::RUNNER, 0o755, Vec::new(), OWN_PROGRAM)?;
     for name in Agent::SCORE {
-        // It replaces the program of the real Pacemaker.
+        // The link replaces Pacemaker's own program of this name.
         link(tree, name, Agent::RUNNER)?;
     }
     if matches!(agent.provider, Provider::Ocf(_)) {

@@ -14,14 +14,14 @@ pub struct Patterns(Vec<(String, glob::Pattern)>);
 pub(super) struct Matches {
     /// Paths of matching files and links.
     pub(super) kept: BTreeSet<String>,
-    /// Links by which a plain path leads there, such as `/bin`.
+    /// Links that were followed to resolve a pattern without wildcards, such as `/bin`.
     pub(super) on_the_way: Vec<String>,
     /// Patterns without a match.
     pub(super) unmatched: Vec<String>,
 }
 
 impl Patterns {
-    /// Parses them.
+    /// Parses the glob patterns of `keep`.
     pub fn new(texts: &[String]) -> Result<Self> {
         let read = |text: &String| {
             let pattern = glob::Pattern::new(text).map_err(|error| {
@@ -33,7 +33,8 @@ impl Patterns {
         texts.iter().map(read).collect::<Result<_>>().map(Self)
     }
 
-    /// The plain path of a directory stands for everything in it.
+    /// Finds the files and links in `tree` that match the patterns. A directory's path without
+    /// wildcards matches everything below that directory.
     pub(super) fn matches(&self, tree: &Tree) -> Matches {
         const OPTIONS: glob::MatchOptions = glob::MatchOptions {
             case_sensitive: true,

@@ -7,6 +7,8 @@ use super::{link, put};
 use crate::archive::{Node, Tree};
 use crate::error::{Error, Result};
 
+/// Moves the content of each persistent directory below [`Layout::SEEDS`], and replaces the
+/// directory with a link to the volume.
 pub(super) fn relocate(tree: &mut Tree, layout: &Layout) -> Result<()> {
     for (from, to) in &layout.persistent {
         let refused = |why: &str, next: &str| {
@@ -39,7 +41,7 @@ pub(super) fn relocate(tree: &mut Tree, layout: &Layout) -> Result<()> {
             {
                 *target = format!("/{}", real.path);
             }
-            // The service copies it, whoever owns it.
+            // The service's user copies this entry to the volume, and so must be able to read it.
             entry.mode |= if entry.node == Node::Directory { 0o555 } else { 0o444 };
             if let Some(at) =
                 tree.settle(&format!("{}{to}{}", Layout::SEEDS, &path[found.path.len()..]))

@@ -14,7 +14,8 @@ use crate::file::{File, add_directory};
 /// Placeholders in an overlay's text files: the service's port and name.
 const PORT: &str = "@PORT@";
 const NAME: &str = "@NAME@";
-/// Begins a comment that becomes a setting if the service logs its requests.
+/// A comment prefix in overlay files. With `request_log`, the prefix is removed, which enables the
+/// setting on that line.
 const REQUEST_LOG: &str = "# request_log: ";
 
 macro_rules! overlay {
@@ -90,15 +91,15 @@ pub(crate) fn overlay(
     Ok(tree)
 }
 
-/// Programs that a built-in recipe has gained after a release, and without which it still runs: the
-/// recipe, the program's entry in `keep`, and a package that only the program needs.
+/// Optional programs that were added to a built-in recipe after its first release. Each entry has
+/// the recipe, the program's pattern in `keep`, and a package that only this program needs.
 const LATER: [[&str; 3]; 3] = [
     ["postgresql-volume", "/usr/lib/postgresql/*/bin/psql", "libtinfo6"],
     ["mariadb-volume", "/usr/bin/openssl", "openssl"],
     ["mariadb-volume", "/usr/bin/mariadb-dump", "mariadb-client"],
 ];
 
-/// Leaves those programs out if the lock file is older than they are.
+/// Removes each program of [`LATER`] from `packages` and `keep` if the lock file lacks its package.
 pub(super) fn fit_to_lock(
     recipe: Option<&Recipe>,
     packages: &mut Vec<String>,

@@ -11,7 +11,8 @@ pub(super) fn home(wanted: &Wanted) -> &'static str {
     if wanted.root.writable.iter().any(|path| path == "/tmp") { "/tmp" } else { "/dev/shm" }
 }
 
-/// Adds what a root lacks. The files in `own` stay as the operator has written them.
+/// Adds missing entries to `/etc/hosts`, `/etc/passwd` and `/etc/group`, and the link `/var/run`.
+/// Files from the overlay `own` are left unchanged.
 pub(super) fn complete(
     tree: &mut Tree,
     own: &Tree,

@@ -4,7 +4,8 @@ use std::collections::BTreeSet;
 
 use crate::apt::{Package, Packages};
 
-/// What programs expect of every system. No package depends on an essential one.
+/// Packages that programs expect on every system. They must be listed here, because Debian packages
+/// declare no dependencies on essential packages.
 const BASE: [&str; 7] =
     ["ca-certificates", "coreutils", "dash", "grep", "netbase", "sed", "tzdata"];
 /// Dependencies, by name or virtual name, that are kept only if they are named: they install
@@ -32,7 +33,7 @@ const UNUSED: [&str; 20] = [
     "virtual-mysql-server",
 ];
 
-/// The packages that come with any whole package.
+/// Returns the [`BASE`] packages, or nothing if no whole package is `named`.
 pub(super) fn base(named: &[String]) -> impl Iterator<Item = String> {
     BASE.into_iter().filter(|_| !named.is_empty()).map(str::to_owned)
 }
@@ -46,11 +47,13 @@ pub(super) fn dependencies<'a>(
     offers.values().filter(|package| names(package).any(|name| needs.contains(name)))
 }
 
+/// The virtual names that a package provides, and its real name.
 fn names(package: &Package) -> impl Iterator<Item = &String> {
     package.provides.iter().chain([&package.name])
 }
 
-/// All packages that are kept whole for the named ones.
+/// Returns the `named` packages, the base packages, and their transitive dependencies except those
+/// in [`UNUSED`].
 pub(super) fn with_dependencies(named: &[String], offers: &Packages) -> BTreeSet<String> {
     let mut open = Vec::from_iter(named.iter().cloned().chain(base(named)));
     let mut all = BTreeSet::from_iter(open.clone());
@@ -66,7 +69,8 @@ pub(super) fn with_dependencies(named: &[String], offers: &Packages) -> BTreeSet
     all
 }
 
-/// Whether a path of a whole package is kept. Documentation is not, nor are a dependency's translations.
+/// Whether to keep this path of a whole package. Documentation is dropped. Translations are kept
+/// only if the package `is_named` in `whole_packages`, and is not just a dependency.
 pub(super) fn includes(path: &str, is_named: bool) -> bool {
     match path.strip_prefix("usr/share/").and_then(|rest| rest.split('/').next()) {
         Some("bash-completion" | "bug" | "doc" | "doc-base" | "info" | "lintian" | "man") => false,

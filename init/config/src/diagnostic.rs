@@ -286,7 +286,8 @@ impl<'a> Sink<'a> {
         }
     }
 
-    /// A message may quote the lines that it is about. `shown` is the file without its secrets.
+    /// Masks the secrets in `item`, whose texts may quote the lines that it refers to. `shown` is
+    /// the cluster file with its secrets masked.
     fn remove_secrets(&self, item: &mut Diagnostic, shown: &str) {
         let lines = whole_lines(self.text, &item.span);
         let (original, shown) = (&self.text[lines.clone()], &shown[lines]);

@@ -72,6 +72,7 @@ fn serve(link: Link, interval: Duration) -> Outcome {
     Err("PID 1 is gone".into())
 }
 
+/// Powers a node off, reports the result to PID 1, and after a success powers the node on again.
 fn power_cycle(nodes: &Nodes, node: NodeId, answers: &Channel) {
     let result = carry_out(nodes, node, Order::Off);
     let is_off = result.is_ok();
@@ -81,6 +82,7 @@ fn power_cycle(nodes: &Nodes, node: NodeId, answers: &Channel) {
     }
 }
 
+/// Queries a node's BMCs, and reports to PID 1 whether the node is powered off.
 fn query(nodes: &Nodes, node: NodeId, answers: &Channel) {
     let power = levels::power(&levels::status(devices(nodes, node)));
     send_answer(answers, &FromFence::Power(node, power == Some(Power::Off)));

@@ -212,6 +212,7 @@ fn read_starts(cluster: &Cluster) -> Result<Starts, String> {
     services.map(|service| Ok((service.name.clone(), read(&service.name)?))).collect()
 }
 
+/// Reads the descriptions of the services' roots from the image. Skips services without one.
 fn read_roots(cluster: &Cluster) -> Roots {
     let read = |service: &cluster::Service| {
         let bytes = fs::read(format!("{}/{}", jailed(root::DIRECTORY), service.name)).ok()?;

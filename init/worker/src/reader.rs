@@ -271,7 +271,8 @@ pub(crate) fn error_text(items: &[Diagnostic]) -> String {
     errors.join("\n")
 }
 
-/// The differences for programs, with the `files` of these services.
+/// Converts `changes` to their machine-readable form for the API, and adds a change of `files` for
+/// each of `services`.
 fn settings<'a>(
     changes: &[Change],
     services: impl Iterator<Item = &'a String>,
@@ -286,7 +287,7 @@ fn settings<'a>(
             Takes::Images => Cost::Images,
         },
     }));
-    // All rules of the filter have one place.
+    // All changes of filter rules have the same table and key, so they would appear as duplicates.
     all.dedup();
     all.extend(services.map(|name| api::Change {
         table: "service".into(),

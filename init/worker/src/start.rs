@@ -1,4 +1,5 @@
-//! Prepares a start inside a service's root, and then becomes the service, a job or an operator's command.
+//! Prepares a start inside a service's root, and then executes the service, a job or an operator's
+//! command.
 //!
 //! It fills the persistent directories and runs `before_start`, with the memory, mounts and limits of
 //! the service. If that fails, this process ends, and the svc helper sees a failed start.
@@ -16,7 +17,7 @@ use std::time::Duration;
 use kodo_config::cluster::{Layout, Root};
 use kodo_sys::ready;
 
-/// A hook that takes longer is mentioned in the output, which explains a start timeout.
+/// If `before_start` runs longer than this, a line is printed to help explain a start timeout.
 const SLOW: Duration = Duration::from_secs(3);
 
 /// Whether this process was started for that, by the name of its program.
@@ -24,14 +25,16 @@ pub(crate) fn is_asked(program: &str) -> bool {
     program == Root::STARTER
 }
 
-/// The arguments for [`run`], starting with the name of this program. With `notifies`, it reports the end
-/// of the preparation in place of the service, so that no health check comes earlier.
+/// Builds the arguments for [`run`], starting with the name of this program. With `notifies`, this
+/// program sends the readiness notification once the preparation is done, so that no health check
+/// runs earlier.
 pub(crate) fn arguments(notifies: bool, hook: &[String], program: &[String]) -> Vec<String> {
     let own = [Root::STARTER.to_owned(), notifies.to_string(), hook.len().to_string()];
     own.iter().chain(hook).chain(program).cloned().collect()
 }
 
-/// Returns only after a failure, with the exit status that a shell would have.
+/// Fills the persistent directories, runs the hook, and executes the program. Returns only on
+/// failure, with an exit status by shell conventions and a message.
 pub(crate) fn run(arguments: &[String]) -> Result<Infallible, (u8, String)> {
     let parsed = || {
         let ([notifies, count], rest) = arguments.split_first_chunk()?;
@@ -62,11 +65,12 @@ pub(crate) fn run(arguments: &[String]) -> Result<Infallible, (u8, String)> {
     })
 }
 
+/// Runs the `before_start` command, if there is one, and waits for it to exit.
 fn run_hook(hook: &[String]) -> Result<(), String> {
     let [program, words @ ..] = hook else { return Ok(()) };
     let (running, end) = channel::<()>();
     let ended = std::thread::scope(|scope| {
-        // Without a thread, only these lines are missing.
+        // If the thread cannot be started, only these progress messages are lost.
         let _ = std::thread::Builder::new().spawn_scoped(scope, move || {
             if end.recv_timeout(SLOW) == Err(RecvTimeoutError::Timeout) {
                 eprintln!(

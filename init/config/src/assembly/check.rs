@@ -66,7 +66,7 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
         crate::features::volume::group::in_group,
     );
     let mut promotes = role::read(sink, promotes, &nodes, &resources, &mut groups);
-    // Before hot standbys get their roles, which cost nothing to lose.
+    // Evaluated before hot standbys get their roles, because losing such a role costs nothing.
     let has_roles = !promotes.is_empty();
     locations::read(sink, file.locations, &nodes, &mut groups);
     everywhere::split(sink, &resources, &mut groups, &mut promotes);

@@ -1,5 +1,5 @@
-//! Reports what other hosts and services can reach: replication on a LAN, shared users, and private services
-//! that need more than loopback.
+//! Reports what other hosts and services can reach: replication on a LAN, shared users, and private
+//! services that need more than loopback.
 
 use core::ops::Range;
 
@@ -7,7 +7,7 @@ use crate::cluster::{Cluster, Member, NicRole, Recipe, Service, User};
 use crate::diagnostic::Sink;
 use crate::shared::resources::Resources;
 
-/// The places of the names of all services and volumes.
+/// The span of each service's and each volume's name in the cluster file.
 pub(super) struct Places {
     services: Vec<Range<usize>>,
     volumes: Vec<Range<usize>>,
@@ -38,6 +38,8 @@ pub(super) fn validate(sink: &mut Sink<'_>, cluster: &Cluster, places: &Places) 
     }
 }
 
+/// Adds a note if the volume with index `at` may replicate over the LAN. Refuses
+/// `lan_fallback = false` if the LAN is the volume's only path.
 fn mirror(sink: &mut Sink<'_>, cluster: &Cluster, at: usize, place: &Range<usize>) {
     let (volume, name) = (&cluster.volumes[at], &cluster.volumes[at].name);
     let way = cluster.copies(at).flat_map(|node| cluster.replications(at, node)).next();
@@ -69,6 +71,7 @@ fn mirror(sink: &mut Sink<'_>, cluster: &Cluster, at: usize, place: &Range<usize
     .help(help);
 }
 
+/// Refuses `private` for a service that must be reachable at an address other than loopback.
 fn private(sink: &mut Sink<'_>, cluster: &Cluster, service: &Service, place: &Range<usize>) {
     let nodes = cluster.nodes.iter().flat_map(|node| &node.nics).flat_map(|nic| &nic.addresses);
     let own = Vec::from_iter(nodes.chain(cluster.vip_addresses()).map(|cidr| cidr.address));
@@ -89,6 +92,7 @@ fn private(sink: &mut Sink<'_>, cluster: &Cluster, service: &Service, place: &Ra
         .help("remove `private`; with `[filter]`, `from` limits its clients");
 }
 
+/// Adds a note if a service with the recipe `postgresql` replicates over a LAN address.
 fn replicated_database(
     sink: &mut Sink<'_>,
     cluster: &Cluster,
@@ -113,6 +117,7 @@ fn replicated_database(
     }
 }
 
+/// Adds a note if `service` has the same `user` as an earlier service.
 fn shared_user(sink: &mut Sink<'_>, cluster: &Cluster, service: &Service, place: &Range<usize>) {
     fn user(service: &Service) -> Option<&User> {
         service.kind.root().filter(|_| service.proxies_of.is_none())?.user.as_ref()
@@ -122,7 +127,7 @@ fn shared_user(sink: &mut Sink<'_>, cluster: &Cluster, service: &Service, place:
     {
         sink.note(place, format!("`{}` and `{}` run as the same user", other.name, service.name))
             .because(
-                "they share its limit of processes, and own each other's files on a common volume",
+                "they share a single process limit, and own each other's files on a common volume",
             )
             .help("unless they belong to one application, give each its own `user`");
     }

@@ -45,7 +45,8 @@ pub struct Nic {
     /// Its settings for speed.
     #[serde(skip)]
     pub tuning: Tuning,
-    /// The settings of its NICs. Those of the first port on a NIC count.
+    /// The link settings of its NICs. If several ports share a NIC, the first port's settings
+    /// apply.
     #[serde(skip)]
     pub link: LinkSettings,
 }

@@ -61,7 +61,7 @@ pub struct Root {
     /// Whether `environment_file` was left unread on purpose, so that variables may be missing.
     #[serde(skip)]
     pub lacks_secrets: bool,
-    /// It enters the hashes only where it is used.
+    /// The settings for applications. They are part of the file's hash only if any of them is set.
     #[serde(skip)]
     pub layout: Layout,
 }
@@ -71,21 +71,24 @@ pub struct Root {
 pub struct Layout {
     /// The packages of the origin that are kept whole, with their dependencies.
     pub whole_packages: Vec<String>,
-    /// The source of each path in the root that comes from `files`. If there are any, `files_at` is `/`.
+    /// `files` in table form: maps each path in the root to the operator's file or directory. If
+    /// the map is not empty, `files_at` is `/`.
     pub places: BTreeMap<String, String>,
-    /// Directories of the root that are links to these directories of the volume.
+    /// Maps each persistent directory of the root to the directory on the volume that it links to.
     pub persistent: BTreeMap<String, String>,
-    /// Bytes of each writable directory, unless that is the default.
+    /// The size limit of each writable directory in bytes; `None` for the default.
     pub writable_size: Option<u64>,
 }
 
 impl Layout {
-    /// The directory in a root with the first content of each persistent directory, under its path on the volume.
+    /// The directory in a root that holds the initial content of the persistent directories. Each
+    /// is stored there under its path on the volume.
     pub const SEEDS: &'static str = "/usr/lib/kodo/seeds";
-    /// The file in a root that lists those paths, one in each line.
+    /// The file in a root that lists the persistent directories' paths on the volume, one per line.
     pub const SEED_LIST: &'static str = "/usr/lib/kodo/persistent";
 
-    /// Where the image has the file that the service sees at an absolute path.
+    /// Translates an absolute path as the service sees it to its path in the built root. Only paths
+    /// in persistent directories change: they are stored below [`Self::SEEDS`].
     #[must_use]
     pub fn stored_at(&self, path: &str) -> String {
         let moved = self.persistent.iter().find_map(|(from, to)| {

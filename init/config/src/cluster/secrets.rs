@@ -34,7 +34,8 @@ pub struct SecretFile {
 }
 
 impl SecretFile {
-    /// `None` for a recipe, and for a file with only certificates.
+    /// Records a file that the parser has read. Returns `None` if the file holds no secret: a
+    /// recipe, or certificates without a private key.
     pub(crate) fn new(kind: FileKind, path: &str, content: &str) -> Option<SecretFile> {
         let is_public = kind == FileKind::Recipe
             || (content.contains("BEGIN CERTIFICATE")
@@ -49,7 +50,8 @@ impl SecretFile {
 }
 
 impl Cluster {
-    /// The description and the value of each secret. Of tokens, a cluster knows only the hashes.
+    /// Returns a description and the value of each secret. API tokens are not included, because the
+    /// cluster knows only their hashes.
     #[must_use]
     pub fn secrets(&self) -> Vec<(String, Secret)> {
         let mut all = Vec::from_iter(

@@ -141,7 +141,8 @@ impl ServiceKind {
 }
 
 impl Service {
-    /// Whether a new version restarts only this service and the later ones of its group.
+    /// Whether `kodo apply` can deploy a new version by restarting only this service and the later
+    /// services of its group. True for every service with a root, except a proxy.
     #[must_use]
     pub fn is_deployable(&self) -> bool {
         self.kind.root().is_some() && self.proxies_of.is_none()
@@ -174,8 +175,8 @@ impl Service {
         ))
     }
 
-    /// If this hash changes, the service needs another root. Stored updates contain it, so a later
-    /// setting may enter it only where it is used.
+    /// Hashes the settings from which the service's root is built. Stored updates contain this
+    /// hash, so a setting that a later release adds must affect it only if that setting is used.
     #[must_use]
     pub fn root_hash(&self) -> u64 {
         let root = self.hashed.as_deref().unwrap_or(self).kind.root().map(|root| {

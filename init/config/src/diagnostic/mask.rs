@@ -1,4 +1,5 @@
-//! Hides what may be a secret in a cluster file. The file has mistakes, so this does not parse it.
+//! Masks possible secrets in a cluster file. Uses heuristics instead of the TOML parser, because
+//! the file may have syntax errors.
 
 /// The longest run of hex digits that is shown.
 const HEX_SHOWN: usize = 31;
@@ -22,7 +23,7 @@ fn is_name(c: char) -> bool {
     c.is_ascii_alphanumeric() || c == '_' || c == '-'
 }
 
-/// The length of the name and the `=` with which a text begins, if it does.
+/// If `text` begins with `NAME =`, returns the length of that prefix, including the `=`.
 fn assignment(text: &str) -> Option<usize> {
     let quoted = text.trim_start().strip_prefix('"').and_then(|rest| rest.split_once('"'));
     let rest = quoted
@@ -38,7 +39,8 @@ fn value_start(line: &str) -> Option<usize> {
         let name = part.trim_end_matches(|c| !is_name(c));
         let (before, end) = (&line[..at], at + name.len());
         at += part.len();
-        // Most of these keys exist only with `_file`, and are written so by mistake.
+        // Most of these keys are valid only with the suffix `_file`, but users may omit the suffix
+        // and write the secret itself.
         let is_secret = is_secret_name(name)
             || has_variables(name)
             || matches!(
@@ -53,7 +55,7 @@ fn value_start(line: &str) -> Option<usize> {
     })
 }
 
-/// The position in a value, which may span lines.
+/// The scanner's state inside a secret value, which may span lines.
 #[derive(Default)]
 struct Value {
     quote: Option<&'static str>,
@@ -63,7 +65,8 @@ struct Value {
 }
 
 impl Value {
-    /// Appends the rest of a line, with only its punctuation, its comment and the names of variables.
+    /// Appends the `rest` of a line to `out`, masked with `x`. Punctuation, a comment and the names
+    /// of variables stay readable.
     fn hide(&mut self, mut rest: &str, out: &mut String) {
         while let Some(next) = rest.chars().next() {
             let (length, is_shown) = match (self.quote, next) {
@@ -123,12 +126,14 @@ pub fn without_secrets(text: &str) -> String {
     replace_runs(&out, |c| c.is_ascii_hexdigit(), |run| run.len() > HEX_SHOWN)
 }
 
-/// Removes from a message the words that only the `original` of a text has, and not its `shown` form.
+/// Masks each word of `message` that occurs in the `original` text, but not in its masked form
+/// `shown`.
 pub(super) fn scrub(message: &str, original: &str, shown: &str) -> String {
     let has =
         |text: &str, word: &str| text.split(|c: char| !c.is_alphanumeric()).any(|own| own == word);
     let is_secret = |word: &str| word.len() >= SHORTEST && has(original, word) && !has(shown, word);
-    // A gap in the message's own sentence would give the word away.
+    // Lowercase words outside quotes are not masked: a reader could guess the missing word of the
+    // sentence, and so learn the secret.
     let prose = |part| {
         replace_runs(part, char::is_alphanumeric, |word| {
             is_secret(word) && !word.chars().all(|c| c.is_ascii_lowercase())
@@ -140,6 +145,7 @@ pub(super) fn scrub(message: &str, original: &str, shown: &str) -> String {
         + &prose(&message[end..])
 }
 
+/// Masks with `x` each run of `is_part` characters for which `is_hidden` returns true.
 fn replace_runs(text: &str, is_part: fn(char) -> bool, is_hidden: impl Fn(&str) -> bool) -> String {
     let replace = |part: &str| {
         let run = part.trim_end_matches(|c| !is_part(c));

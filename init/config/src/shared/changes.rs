@@ -29,7 +29,7 @@ pub struct Place {
     pub table: &'static str,
     /// Its name; empty if a file has only one such table.
     pub name: String,
-    /// The key, behind the inner tables that lead to it; empty for the whole table.
+    /// The path to the key: any nested tables, and then the key. Empty for the whole table.
     pub keys: Vec<String>,
 }
 

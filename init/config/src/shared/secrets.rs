@@ -23,8 +23,8 @@ pub use kodo_sealed::cipher::hex;
 /// Begins the line of a key file that has the witness's id.
 const ID: &str = "id ";
 
-/// Returns the text of a file that the cluster file names, or why it cannot be read. The path is the one in the cluster
-/// file.
+/// Returns the text of a file that the cluster file names, or why it cannot be read. The path is
+/// the one in the cluster file.
 pub type Loader<'a> = &'a dyn Fn(FileKind, &str) -> Result<String, String>;
 
 /// A loader for files relative to the directory of the cluster file. It decodes them, so a
@@ -66,7 +66,8 @@ pub fn carried(secret: FileKind, path: &str) -> String {
     }
 }
 
-/// Whether the file of an image at this relative path may have a secret that people chose.
+/// Whether the file at this relative path in an image may contain a human-chosen secret, which
+/// could be guessed from the file's hash.
 #[must_use]
 pub fn is_guessable(path: &str) -> bool {
     path.strip_prefix("etc/kodo/").is_some_and(|name| {

@@ -60,12 +60,12 @@ pub struct Key {
 /// The paragraphs of a key's or a table's doc comment, in Markdown.
 #[derive(Clone, Debug, Default)]
 pub struct Description {
-    /// All but the following two.
+    /// All paragraphs except `Default:` and `Change:`.
     pub meaning: String,
     /// The paragraph after `Default:`.
     pub default: Option<String>,
-    /// The paragraph after `Change:`, which names the cost of a change. A table's applies to each key
-    /// that has none.
+    /// The paragraph after `Change:`, which names the cost of a change. A key without this
+    /// paragraph inherits it from its table.
     pub change: Option<String>,
 }
 

@@ -15,8 +15,9 @@ const TIMES: [(&str, &str); 5] = [
     ("release", "250ms"),
 ];
 
-/// The text with the profile `lab` and its times; `None` unless its profile is one for real machines. Only
-/// values change, so messages about it name the lines of the original.
+/// Rewrites a cluster file to use the profile `lab` and its times. Returns `None` unless the file's
+/// profile is `prompt`, `instant`, `steady` or `patient`. Only values change, so line numbers in
+/// messages still match the original.
 #[must_use]
 pub fn slowed(text: &str) -> Option<String> {
     let file = DeTable::parse(text).ok()?.into_inner();

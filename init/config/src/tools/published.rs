@@ -69,7 +69,8 @@ pub fn check(cluster: &Cluster, service: &Service, files: &[File]) -> Result<(),
     let secrets = cluster.secrets();
     for file in files.iter().filter(is_published).filter(|file| file.content.len() <= SEARCHED) {
         let text = String::from_utf8_lossy(&file.content);
-        // PHP runs such a file, and its passwords are not sent.
+        // The server executes a PHP script instead of sending it, so clients do not see its
+        // passwords.
         let is_script = service.kind.root().is_some()
             && file.path.ends_with(".php")
             && text.starts_with("<?php");
@@ -103,7 +104,8 @@ pub fn check(cluster: &Cluster, service: &Service, files: &[File]) -> Result<(),
     Ok(())
 }
 
-/// Describes the token that is a text's first line, or one of its words.
+/// Looks for an API token of the cluster in `text`, as the first line or as a hexadecimal word.
+/// Returns a description that names the token's owner.
 fn token_in(cluster: &Cluster, text: &str) -> Option<String> {
     let tokens = &cluster.admin.as_ref()?.tokens;
     let words = text.split(|c: char| !c.is_ascii_hexdigit()).filter(|word| word.len() == TOKEN);

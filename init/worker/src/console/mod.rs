@@ -25,7 +25,7 @@ const SHOWN: usize = 8;
 /// How long the lines of a failover wait, so that the processor serves the first clients instead.
 const FIRST_CLIENTS: Duration = Duration::from_millis(50);
 
-/// How long problems are shown that the admin process has not repeated.
+/// How long the panel keeps showing problems after the admin process last reported them.
 const PROBLEMS_LAST: Duration = Duration::from_secs(30);
 
 pub(crate) fn run(mut pid1: Link) -> Result<()> {

@@ -49,7 +49,8 @@ pub(super) fn render(
 }
 
 /// The cluster's health by the rules of `kodo status`, and the first reasons if it is degraded.
-/// `problems` are those of the admin process, which knows more, but is later and may be absent.
+/// `problems` come from the admin process, which knows more than PID 1, but lags behind and may not
+/// be running.
 fn health(status: &Status, machine: &Machine, problems: &[Problem]) -> Vec<String> {
     let mut judged = kodo_api::Status::from(status);
     judged.image.clone_from(&machine.image);

@@ -22,13 +22,16 @@ use kodo_sys::{Result, machine, seqpacket};
 
 use super::{PROGRESS, Parts, Stream};
 
-/// Commands at once. Each can have three tasks: its stream, an input that waits, and a request.
+/// The maximum number of concurrent commands. Each can occupy three tasks: its event stream, a
+/// blocked write to its input, and one more request.
 const SESSIONS: usize = 8;
 /// Time in which a session must prove by a second request that it is not a replay.
 const PROOF: Duration = Duration::from_secs(60);
-/// The poller's key of the channel to the svc helper. The pipes have their descriptors' numbers.
+/// The poller's key for the channel to the svc helper. The keys of the output pipes are 1 (stdout)
+/// and 2 (stderr).
 const SVC: u64 = 0;
 
+/// Derives the keys that seal `kodo run` messages. Returns `None` if no service has a root.
 pub(crate) fn keys(cluster: &Cluster, _: &Node) -> Option<Vec<Key>> {
     let has_root = cluster.services.iter().any(|service| service.kind.root().is_some());
     has_root.then(|| cluster.keys.iter().map(run::key).collect())
@@ -43,7 +46,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
 struct Server {
     keys: Vec<Key>,
     pid1: Mutex<Link>,
-    /// By the serial number of their next request.
+    /// The open sessions, keyed by the serial number that each expects in its next request.
     sessions: Mutex<BTreeMap<u64, Arc<Session>>>,
 }
 
@@ -51,7 +54,8 @@ struct Session {
     key: Key,
     /// The serial number of the next event, and the stream.
     events: Mutex<(u64, BufWriter<Parts>)>,
-    /// The channel to the svc helper, and that helper's end until it is passed on.
+    /// Both ends of the channel to the svc helper: ours, and the helper's until it is sent to PID
+    /// 1.
     svc: Mutex<(Option<Link>, Option<OwnedFd>)>,
     input: Mutex<Option<File>>,
 }
@@ -61,6 +65,7 @@ fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
 }
 
 impl Server {
+    /// Unseals one request, and either opens a session or applies the request to its session.
     fn serve(&self, RunTask { operator }: &RunTask, mut stream: Stream) -> Result<()> {
         let sealed = memory::content(
             stream.attached.take().ok_or(std::io::ErrorKind::InvalidInput)?,
@@ -79,7 +84,8 @@ impl Server {
         let session = sessions.remove(&serial);
         sessions.extend(session.clone().map(|session| (serial.wrapping_add(1), session)));
         drop(sessions);
-        // The events show the result, also if this answer is lost. A repeated request finds no session.
+        // An error is ignored, because the client learns the result from the event stream. A
+        // replayed request finds no session, because the serial number has advanced.
         drop(stream.accept());
         let Some(session) = session else { return Ok(()) };
         match request {
@@ -102,6 +108,8 @@ impl Server {
         }
     }
 
+    /// Opens a session, and relays its events to `stream` until it ends. `first_event` is the
+    /// serial number of the first event.
     fn open(&self, key: &Key, first_event: u64, mut stream: Stream) -> Result<()> {
         if lock(&self.sessions).len() >= SESSIONS {
             return stream.link.send(&Begin::Busy);
@@ -117,7 +125,7 @@ impl Server {
         lock(&self.sessions).insert(first_request, Arc::clone(&session));
         let relayed = session.send(&Event::Opened(first_request)).and_then(|()| session.relay(svc));
         lock(&self.sessions).retain(|_, other| !Arc::ptr_eq(other, &session));
-        // This ends the command, also while a task waits to write its input.
+        // Closing the channel stops the command, even while a task is blocked writing its input.
         *lock(&session.svc) = (None, None);
         relayed
     }
@@ -137,6 +145,7 @@ impl Session {
         lock(&self.svc).0.as_mut().map_or(Ok(()), |svc| svc.send(order))
     }
 
+    /// Stores the command's input pipe, and asks the client for more input.
     fn await_input(&self, pipe: File) -> Result<()> {
         *lock(&self.input) = Some(pipe);
         self.send(&Event::WantsInput)
@@ -187,6 +196,7 @@ impl Session {
     }
 }
 
+/// Converts `exit` to an exit status as a shell does: a signal becomes 128 plus its number.
 fn status(exit: Exit) -> u8 {
     let status = match exit {
         Exit::Code(code) => code,

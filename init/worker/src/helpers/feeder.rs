@@ -11,8 +11,9 @@ use kodo_processes::spawn::DEVICE;
 use kodo_sys::watchdog::Watchdog;
 use kodo_sys::{Result, clock};
 
-/// A BMC that has restarted may have settings of its own, and the driver does not report a refusal of new ones. So they
-/// are set again after an error, and at this interval.
+/// The interval at which the watchdog's timeout is set again; it is also set after each error. A
+/// restarted BMC may have reverted to its own settings, and the driver does not report when the BMC
+/// refuses new ones.
 const SETTINGS_LAST: Duration = Duration::from_secs(10);
 
 /// Runs until PID 1 is gone. The watchdog keeps running after that.

@@ -1,8 +1,8 @@
 //! The image's `modules.index`, which maps devices to kernel modules, and loading the modules.
 //!
-//! The image build makes it from the modules' own data. Its lines are `file MODULE PATH`, `dep
-//! MODULE DEP…` (all dependencies, in load order), `alias PATTERN MODULE`, `load MODULE`, `watchdog MODULE` and
-//! `builtin MODULE`.
+//! The image build makes it from the modules' own data. Its lines are `file MODULE PATH`,
+//! `dep MODULE DEP…` (all dependencies, in load order), `alias PATTERN MODULE`, `load MODULE`,
+//! `watchdog MODULE` and `builtin MODULE`.
 
 use std::collections::{HashMap, HashSet};
 use std::fs;

@@ -68,7 +68,8 @@ struct Helper {
     bound: Bound,
     /// The ports that were set up: the index of each, and its lease.
     ports: BTreeMap<Port, (u32, PortSetup, Option<Lease>)>,
-    /// The NICs in use, by their indices, each with its failed tries to restore its speed.
+    /// The NICs in use, by interface index: the setup, and the number of attempts to restore the
+    /// configured speed.
     nics: BTreeMap<u32, (WireSetup, u8)>,
     sysctls: sysctl::Sysctls,
 }
@@ -161,8 +162,8 @@ impl Helper {
         self.steer(index)
     }
 
-    /// Assigns the packets of the NIC with this index to processors, checks its speed, and reports the result to
-    /// PID 1. Does nothing if the NIC is not in use or is gone.
+    /// Assigns the packets of the NIC with this index to processors, checks its speed, and reports
+    /// the result to PID 1. Does nothing if the NIC is not in use or is gone.
     fn steer(&mut self, index: u32) -> Result<()> {
         let (Some((wire, tries)), Ok(nic)) =
             (self.nics.get_mut(&index), wire::link(&mut self.route, &link::of(index)))

@@ -114,7 +114,8 @@ impl Helper {
         Ok(self.disk.as_mut().ok_or(NO_DISK)?)
     }
 
-    /// Changes GRUB's settings. `None` after a failure, which is a fault until a change succeeds.
+    /// Changes GRUB's settings. If that fails, returns `None` and raises a fault, which the next
+    /// successful change clears.
     fn change<T>(&mut self, change: impl FnOnce(&mut BootDisk) -> Result<T>) -> Result<Option<T>> {
         let result = self.disk.as_mut().map(change).transpose();
         self.pid1.send(&FromSlots::Fault(result.as_ref().err().map(ToString::to_string)))?;

@@ -14,7 +14,7 @@ use super::versions::Versions;
 use crate::helpers::files::plan::Delivery;
 use crate::setup::Starts;
 
-/// What the reader has made of an update.
+/// An update, and the configuration that the reader has derived from it.
 pub(super) struct Next<'a> {
     pub(super) known: &'a Known,
     /// The cluster file of the image.
@@ -100,7 +100,8 @@ impl Next<'_> {
         Ok(all)
     }
 
-    /// The restarts that no setting of the cluster file explains.
+    /// Lists the changes that a comparison of the cluster files does not show: a rebuilt root, or a
+    /// new version that restarts a service although none of its settings requires a restart.
     pub(super) fn unlisted_changes(&self) -> Vec<Change> {
         let change = |Service { name, .. }: &Service| {
             let [previous, directory] = self.directories(name);
@@ -115,7 +116,8 @@ impl Next<'_> {
         self.cluster.services.iter().filter_map(change).collect()
     }
 
-    /// Whether its whole group is redefined. Its new version may need that, and so cannot be tried earlier.
+    /// Whether the update stops the whole group of the service `id`. The service's new version may
+    /// depend on the group's new definition, and so cannot be tried beforehand.
     fn stops_with_group(&self, id: ServiceId) -> bool {
         let old = &self.known.running.config;
         let groups =

@@ -1,6 +1,6 @@
 //! Chooses the root of each service, and names the directory of its version.
 //!
-//! An operator sends only the roots that change. The node adds the others that it has been given, so the
+//! An operator sends only the roots that change. The node adds the roots of earlier deploys, so the
 //! update that it stores and passes on is complete.
 
 use std::collections::BTreeMap;
@@ -16,7 +16,8 @@ use serde::{Deserialize, Serialize};
 
 use crate::setup::Starts;
 
-/// The root of each deployable service, and the hash of all that it restarts for.
+/// Maps each deployable service to its root, and to a hash of everything whose change restarts the
+/// service.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Versions(BTreeMap<String, (Root, u64)>);
 
@@ -31,7 +32,8 @@ impl Versions {
         Versions(cluster.services.iter().filter_map(version).collect())
     }
 
-    /// The versions after an update, which gets all roots that are not those of the `image`.
+    /// Returns the versions that apply after `update`. Also rewrites the update's manifest to list
+    /// every root that replaces a root of the `image`.
     pub(super) fn after(
         &self,
         image: &Versions,
@@ -52,7 +54,7 @@ impl Versions {
             let replaces = Some(original.index.id);
             let refusal = || {
                 format!(
-                    "service {name} needs another root file system: run `kodo apply` of the nodes' release, or install an image with `kodo update`"
+                    "service {name} needs another root file system: run `kodo apply` with the same kodo release as the nodes, or install an image with `kodo update`"
                 )
             };
             let root = match (source, sent.remove(name)) {
@@ -66,7 +68,8 @@ impl Versions {
                     .ok_or_else(refusal)?
                     .clone(),
                 (_, Some(root)) if root.replaces == replaces || !fits(original) => root,
-                // An image with another root is newer than the deploy.
+                // No root was deployed, or it was deployed over an older image: use this image's
+                // root.
                 _ => original.clone(),
             };
             if root.replaces.is_some() {
@@ -82,7 +85,7 @@ impl Versions {
         self.0.get(service).map(|(root, _)| root)
     }
 
-    /// The index of a service's root, unless that is the image's root.
+    /// The index of a service's deployed root; `None` if the service uses the root from the image.
     pub(super) fn deployed(&self, service: &str) -> Option<&Entry> {
         self.root(service).filter(|root| root.replaces.is_some()).map(|root| &root.index)
     }
@@ -95,7 +98,7 @@ impl Versions {
         }
     }
 
-    /// Replaces the starts of the image with those of these roots.
+    /// Overrides the image's start settings in `starts` with the start settings of these roots.
     pub(super) fn starts(&self, mut starts: Starts) -> Result<Starts, String> {
         for (name, (root, _)) in &self.0 {
             starts.insert(name.clone(), Start::from_bytes(&root.start)?);

@@ -1,4 +1,5 @@
-//! Which ports the services may use. They share the node's addresses, and so would have its standing.
+//! Decides which ports services may bind or connect to. Services share the node's addresses, so
+//! without restrictions they could pose as the node.
 
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
@@ -23,10 +24,12 @@ const NEARBY: [(&str, u8); 6] = [
 ];
 const BGP_AND_BFD: [Port; 3] = [Tcp(179), Udp(3784), Udp(4784)];
 
+/// Lists the binds and connections that are refused to every service without a [`grant`].
 pub(super) fn restrictions(cluster: &Cluster) -> Restrictions {
     let internal =
         internal(cluster).into_iter().flat_map(|port| [Use::Reach(port), Use::Bind(port, None)]);
-    // These ask every client for a secret, so a service may monitor its cluster.
+    // The API and the SNMP agent authenticate every client. So services may connect to these ports,
+    // for monitoring, but may not bind them.
     let agent = cluster
         .monitoring
         .snmp
@@ -90,7 +93,7 @@ fn internal(cluster: &Cluster) -> Vec<Port> {
     used.chain(volumes).collect()
 }
 
-/// What the cluster file gives to this service alone.
+/// The binds and connections that are reserved for this service.
 fn own(cluster: &Cluster, service: &Service) -> Vec<Use> {
     let mut uses = Vec::from_iter(ports(service).map(|port| Use::Bind(port, None)));
     if service.proxies_of.is_some() {
@@ -120,12 +123,14 @@ fn ports(service: &Service) -> impl Iterator<Item = Port> {
     service.ports().map(Tcp).chain(udp)
 }
 
+/// Lists a service's exceptions from the [`restrictions`], and its private ports.
 pub(super) fn grant(cluster: &Cluster, service: &Service) -> Grant {
     let has = |group: &Group, service: &Service| {
         group.members.iter().any(|member| matches!(member, Member::Service(at) if cluster.services[*at].name == service.name))
     };
     let mut uses = own(cluster, service);
-    // Two sites may each have port 443 at their own VIP, and only one of them had to declare it.
+    // Services in two groups may each listen on a port such as 443 at their own VIP, even if only
+    // one of them declares that port.
     for group in cluster.groups.iter().filter(|group| has(group, service)) {
         let (siblings, strangers): (Vec<_>, Vec<_>) =
             cluster.services.iter().partition(|other| has(group, other));
@@ -152,7 +157,7 @@ pub(super) fn grant(cluster: &Cluster, service: &Service) -> Grant {
     }
 }
 
-/// The ports that a service may bind only at the VIPs of its own group.
+/// The ports of `service` that services of other groups may also bind, at their own group's VIPs.
 fn shareable(service: &Service) -> impl Iterator<Item = &u16> {
     let web = [80, 443].contains(&service.port).then_some(&service.port);
     service

@@ -14,7 +14,7 @@ use kodo_settings::acme::{Setup, Wanted};
 /// proxies. They do not affect the cluster file's hash.
 pub(super) fn service(mut setup: ServiceSetup) -> ServiceSetup {
     (setup.open_files, setup.bounds.pids) = (haproxy::OPEN_FILES, haproxy::THREADS);
-    // It always has the descriptor, so that a reload can turn the log on.
+    // HAProxy always gets the descriptor, so that a reload can turn the request log on.
     setup.request_log = Some(haproxy::REQUEST_LOG);
     let limit = format!("{}={}", haproxy::NODE_LIMIT, Sizes::of_this_machine().proxy_connections());
     setup.root.iter_mut().for_each(|root| root.environment.push(limit.as_str().into()));

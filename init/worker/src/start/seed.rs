@@ -5,10 +5,11 @@ use std::io::Result;
 use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 
-/// Exists until the copy is complete and on the disk.
+/// The name of a marker file that exists until the copy is complete and on the disk.
 const UNFINISHED: &str = ".kodo-unfinished";
 
-/// Creates `target`, and copies `seed` into it unless it has files. Continues an interrupted copy.
+/// Creates `target`, and copies `seed` into it unless `target` already has files. Resumes an
+/// interrupted copy.
 pub(super) fn fill(seed: &Path, target: &Path) -> Result<()> {
     fs::create_dir_all(target)?;
     let marker = target.join(UNFINISHED);
@@ -22,7 +23,7 @@ pub(super) fn fill(seed: &Path, target: &Path) -> Result<()> {
     if is_done() {
         return Ok(());
     }
-    eprintln!("persistent: copying the first content to {}", target.display());
+    eprintln!("persistent: copying the initial content to {}", target.display());
     File::create(&marker)?;
     directory.sync_all()?;
     copy(seed, target)?;
@@ -31,7 +32,8 @@ pub(super) fn fill(seed: &Path, target: &Path) -> Result<()> {
     directory.sync_all()
 }
 
-/// Empty directories do not count, because the node creates the durable ones. What cannot be read does.
+/// Whether `directory` contains a file at any depth, or cannot be read. Empty subdirectories do not
+/// count, because the node creates the durable ones in advance.
 fn has_files(directory: &Path) -> bool {
     let is_empty = |entry: fs::DirEntry| {
         entry.file_type().is_ok_and(|kind| kind.is_dir()) && !has_files(&entry.path())
@@ -50,7 +52,7 @@ fn copy(from: &Path, to: &Path) -> Result<()> {
     } else if metadata.is_symlink() && !to.is_symlink() {
         symlink(fs::read_link(from)?, to)?;
     } else if metadata.is_file() {
-        // In one write, because each waits for both disks in a durable directory.
+        // Use a single write, because in a durable directory each write waits for both replicas.
         let content = fs::read(from)?;
         if !fs::read(to).is_ok_and(|copied| copied == content) {
             fs::write(to, content)?;

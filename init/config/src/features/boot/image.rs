@@ -1,5 +1,6 @@
 //! The keys of `[cluster]` that only the image builder reads: `suite`, `console`, `modules`,
-//! `kernel_parameters` and `microcode`. They are not part of the file's hash, so a rolling update can change them.
+//! `kernel_parameters` and `microcode`. They are not part of the file's hash, so a rolling update
+//! can change them.
 
 use core::fmt;
 

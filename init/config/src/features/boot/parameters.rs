@@ -5,12 +5,13 @@ use crate::diagnostic::Sink;
 use crate::shared::check::{plain, take_all};
 use crate::shared::value::{Parse, ParseError, Text};
 
-/// Bytes of all parameters: half of the kernel's command line.
+/// The limit for all parameters together, in bytes: half of the kernel's command line.
 const LENGTH: usize = 1024;
 /// What a parameter may contain besides letters and digits. GRUB and iPXE pass these on unchanged.
 const PUNCTUATION: &str = "_-.,:=/+@!";
 
-/// The names that are refused, and why. A name that ends with a dot stands for all that begin so.
+/// Refused parameter names, separated by spaces, each list with its reason. A name that ends with a
+/// dot is a prefix.
 const REFUSED: [(&str, &str); 9] = [
     (
         "__ init rdinit root rootfstype initrd noinitrd retain_initrd nomodule kodo.",
@@ -26,7 +27,7 @@ const REFUSED: [(&str, &str); 9] = [
     ("drbd. ip_vs. bonding. ipv6.", "the node configures this module from the cluster file"),
     ("ip", "`[[node.nic]]` sets the addresses"),
     ("console", "`console` in `[cluster]` sets it"),
-    ("sysctl.", "`[sysctl]` sets those that are safe"),
+    ("sysctl.", "sysctls belong in `[sysctl]`, which accepts the safe ones"),
     ("modprobe.", "a node has no modprobe; `module_blacklist=NAME` keeps a module from loading"),
 ];
 
@@ -45,7 +46,7 @@ impl Parse for Parameter {
             || !text.chars().all(|c| c.is_ascii_alphanumeric() || PUNCTUATION.contains(c))
         {
             return error(
-                format!("{text:?} is not one kernel parameter"),
+                format!("{text:?} is not a single kernel parameter"),
                 format!(
                     "write a string for each, such as \"intel_iommu=off\", with only letters, digits and {PUNCTUATION}"
                 ),
@@ -72,7 +73,7 @@ pub(crate) fn read(sink: &mut Sink<'_>, list: Option<Vec<Text<Parameter>>>) -> V
             last,
             format!("the kernel parameters have {length} bytes, and the limit is {LENGTH}"),
         )
-        .help("remove some");
+        .help("remove some entries from `kernel_parameters`");
     }
     plain(all).into_iter().map(|word| word.0).collect()
 }

@@ -49,7 +49,7 @@ pub struct Journey {
     pub fate: Fate,
     /// Whether source NAT applies to it.
     pub is_translated: bool,
-    /// The same as a sentence.
+    /// The packet's fate, described in a sentence.
     pub text: String,
 }
 

@@ -48,7 +48,8 @@ pub(crate) fn warn_of_fragile_gateways(
     }
 }
 
-/// Warns of each group that has VIPs on only some of a router's LANs, and is not tied to the others.
+/// Warns if two routing groups have their VIPs on different LANs, and no colocation keeps both on
+/// one node.
 pub(crate) fn warn_of_parting_routers(
     sink: &mut Sink<'_>,
     cluster: &Cluster,
@@ -80,7 +81,7 @@ pub(crate) fn warn_of_parting_routers(
         if let Some(&other) = routers.iter().find(can_part) {
             let [first, second] = [other, at].map(|at| &cluster.groups[at].name);
             sink.warning(&places[at], format!("the router's VIPs in `{first}` and `{second}` can move to different nodes"))
-.because("answers then pass another node than their requests, where a filter or NAT drops them")
+.because("requests and replies then pass through different nodes, so a filter or NAT drops the replies")
 .help("put the inside and outside VIPs into one group");
         }
     }

@@ -8,7 +8,8 @@ mod server;
 mod snmp;
 mod syslog;
 
-/// Warns of a request log that no server gets. `place` is that of the first such key.
+/// Warns if a request log is enabled without a syslog server. `place` is the span of the first
+/// `request_log` key.
 pub(crate) fn require_syslog(
     sink: &mut Sink<'_>,
     place: Option<core::ops::Range<usize>>,
@@ -17,7 +18,7 @@ pub(crate) fn require_syslog(
     let logs = cluster.services.iter().any(|service| service.request_log)
         || cluster.proxies.iter().any(|proxy| proxy.request_log);
     if let Some(place) = place.filter(|_| logs && cluster.monitoring.syslog.is_empty()) {
-        sink.warning(place, "no server gets the request log")
+        sink.warning(place, "no syslog server receives the request log")
             .because("a node has no log files")
             .help("add a `[[syslog]]`");
     }

@@ -94,7 +94,8 @@ pub(crate) fn add(
     }
 }
 
-/// Warns of a profile with shorter times than the default, where a needless failover is expensive.
+/// Warns if a profile other than the default does not survive a common stall, and a needless
+/// failover is expensive because the cluster has volumes, roles or fencing.
 pub(crate) fn hiccups(
     sink: &mut Sink<'_>,
     general: &General,

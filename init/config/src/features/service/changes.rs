@@ -142,7 +142,7 @@ fn probe_rows(probe: &Probe) -> [Row; 6] {
     ]
 }
 
-/// The rows of a root.
+/// The settings of a root, as rows to compare.
 fn root(root: &Root, old: Option<&Root>) -> Vec<Row> {
     let Root {
         origin,

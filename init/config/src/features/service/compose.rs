@@ -270,7 +270,7 @@ fn bounded(sink: &mut Sink<'_>, span: &Range<usize>, root: &Root) {
     }
 }
 
-/// Any variable may have a secret value.
+/// Wraps all values as secrets, because any variable may hold a password.
 fn as_secrets(variables: BTreeMap<String, String>) -> BTreeMap<String, Secret> {
     variables.into_iter().map(|(name, value)| (name, value.into())).collect()
 }

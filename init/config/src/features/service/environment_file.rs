@@ -15,7 +15,8 @@ type Variables = BTreeMap<String, String>;
 
 const BLANKS: [char; 2] = [' ', '\t'];
 
-/// Returns `None` if the file is refused, or is left unread on purpose.
+/// Loads and parses the file at `path`. Returns `None` after reporting an error, or if the loader
+/// skips the file on purpose.
 pub(super) fn read(
     sink: &mut Sink<'_>,
     path: &Spanned<String>,
@@ -103,7 +104,8 @@ fn assignment<'t>(
     }
 }
 
-/// Resolves the escapes and references of a value, up to its closing quote. Also returns the text after that.
+/// Expands the escapes and variable references of a value, up to its closing `quote`. Returns the
+/// value, and the text after the quote.
 fn expand<'t>(
     text: &'t str,
     quote: Option<char>,
@@ -145,7 +147,8 @@ fn reference<'t: 'v, 'v>(
         )
     };
     let Some(braced) = text.strip_prefix('{') else {
-        // Passwords and their hashes contain dollar signs.
+        // An unknown `$NAME` stays literal, because passwords and their hashes contain dollar
+        // signs.
         let (name, after) = split_name(text);
         return Ok(known.get(name).map_or(("$", text), |value| (value, after)));
     };

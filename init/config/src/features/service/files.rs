@@ -19,7 +19,8 @@ pub(super) enum Files {
     Places(BTreeMap<String, String>),
 }
 
-/// Returns the directory, which is `.` for a table, and the places of a table.
+/// Validates `files`. Returns the source directory, and a map from paths in the root to their
+/// sources. For a string the map is empty; for a table the directory is `.`.
 pub(super) fn read(
     sink: &mut Sink<'_>,
     files: Spanned<Files>,

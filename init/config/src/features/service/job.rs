@@ -17,9 +17,9 @@ use crate::shared::lists::{Unique, too_many};
 use crate::shared::resources::Resources;
 use crate::shared::value::{Name, Text};
 
-/// Jobs of one service.
+/// The maximum number of jobs of one service.
 const JOBS: usize = 32;
-/// Bytes of a command with its arguments.
+/// The maximum length of a command with its arguments, in bytes.
 const COMMAND_BYTES: usize = 1000;
 const DEFAULT_TIMEOUT_MS: u64 = 3_600_000;
 
@@ -55,7 +55,7 @@ impl Schedule {
         parser.build().parse(text).map(Schedule).map_err(|error| error.to_string())
     }
 
-    /// Whether the job is due in a minute, counted from 1970.
+    /// Whether the job is due in `minute`, which counts minutes since the Unix epoch.
     #[must_use]
     pub fn includes(&self, minute: u64) -> bool {
         let time = i64::try_from(minute * 60).ok().and_then(DateTime::from_timestamp_secs);

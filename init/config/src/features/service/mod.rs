@@ -286,7 +286,7 @@ fn service(
         own.lacks_secrets = variables.is_none();
         base.environment.extend(variables.into_iter().flatten());
     }
-    // These settings of a recipe are about its server.
+    // These recipe settings are for the recipe's server, not for a worker's own command.
     if worker.is_some() && own.command.is_some() {
         (base.arguments, base.ready, base.stop_signal, base.reload_signal) =
             (None, None, None, None);
@@ -309,7 +309,7 @@ fn service(
         Some(_) => 0,
         None => port(sink, raw.port, 80, "write the port that clients use: 80"),
     };
-    // By these values, a recipe passes settings of the service to its program.
+    // Expand the placeholders through which a recipe passes service settings to its program.
     for value in words.environment.values_mut() {
         match (value.as_str(), &words.document_root) {
             ("@SERVICE_PORT@", _) => *value = port.to_string(),
@@ -472,7 +472,8 @@ fn builtin_probe(
 /// The default timeouts for an agent's start and stop in milliseconds. Pacemaker has the same
 /// default for both.
 const AGENT_ACTIONS: (u64, u64) = (20_000, 20_000);
-/// The same for an application, which loads much code, or copies files at its first start.
+/// The default start and stop timeouts of an application, in milliseconds. An application may load
+/// much code, or copy files at its first start.
 const APPLICATION_ACTIONS: (u64, u64) = (120_000, 10_000);
 
 fn millis(value: Duration) -> u64 {

@@ -150,7 +150,8 @@ pub(crate) fn read(
     Some(Probe { kind, host, interval: interval?, timeout: timeout?, rise, fall, busy_timeout })
 }
 
-/// Reads the probe of a worker, which is a command or nothing.
+/// Reads a worker's `[service.probe]`, which must run a command. Without that table, only the
+/// worker's process is watched.
 pub(super) fn of_worker(sink: &mut Sink<'_>, own: Option<Entry<Table>>) -> Option<Probe> {
     let place = own.as_ref().map(|table| table.span.clone());
     let mut probe = read(sink, own, None, None)?;

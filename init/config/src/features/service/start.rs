@@ -35,7 +35,8 @@ pub const FILTERS: &str = "/etc/kodo/seccomp";
 /// Size limit of a service's command, arguments and environment together: one message to a helper
 /// contains those of all services.
 pub const BYTES: usize = 32_000;
-/// The user of the first service that names none. The node's own processes have lower numbers.
+/// The default user id of the first service; later services count up from it. The node's own
+/// processes have lower ids.
 pub const FIRST_USER: u32 = 200;
 /// The default `PATH` of a service.
 pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";

@@ -54,7 +54,7 @@ pub(crate) fn read(
     let softdog = raw.softdog.filter(|softdog| *softdog.get_ref());
     let driver = raw.driver.and_then(|text| take(sink, text));
     if let Some(driver) = driver.as_ref().filter(|driver| driver.get_ref().0 == "softdog") {
-        sink.error(driver, "`driver` names a hardware watchdog")
+        sink.error(driver, "`driver` must name a hardware watchdog, not softdog")
             .help("write `softdog = true` instead");
     }
     let checked = |timeout| WatchdogChecked {

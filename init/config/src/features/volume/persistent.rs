@@ -19,7 +19,7 @@ pub(super) fn check(sink: &mut Sink<'_>, members: &[Spanned<Member>], resources:
         for (from, to) in &layout.persistent {
             if let Some(help) = remedy(volume, from, to) {
                 sink.error(title, format!("`persistent` cannot keep {from} in {to}"))
-                    .because("it links a directory outside the volume to one inside")
+                    .because("each entry must link a directory outside the volume to one inside")
                     .help(help);
             }
             if let Some(other) = sources.insert(to, from).filter(|other| *other != from) {
@@ -34,7 +34,8 @@ pub(super) fn check(sink: &mut Sink<'_>, members: &[Spanned<Member>], resources:
     }
 }
 
-/// What to do instead, if a link cannot be made.
+/// Returns a help text if the directory `from` cannot be linked to `to` on the volume, or `None` if
+/// the link is valid.
 fn remedy(volume: Option<&Volume>, from: &str, to: &str) -> Option<String> {
     let Some(Volume { mount, .. }) = volume else {
         return Some("give its group a `[[volume]]`".to_owned());
@@ -45,7 +46,7 @@ fn remedy(volume: Option<&Volume>, from: &str, to: &str) -> Option<String> {
         .then(|| format!("write the service's directory, and then one below {mount}: {example}"))
 }
 
-/// The durable directory that was probably meant to be `target`.
+/// If `target` overlaps no durable directory, finds one whose path differs from it by one typo.
 fn misspelling<'a>(durable: &'a [String], target: &str) -> Option<&'a String> {
     let is_covered = durable.iter().any(|path| below(target, path) || below(path, target));
     durable.iter().find(|path| !is_covered && strsim::osa_distance(path, target) == 1)

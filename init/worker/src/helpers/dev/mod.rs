@@ -80,7 +80,8 @@ struct Helper {
     search: Option<Search>,
     /// Whether a watchdog was found.
     guarded: bool,
-    /// Drivers of other watchdogs than the chosen one. They would take its device name, so they wait until it is open.
+    /// Watchdog drivers other than the configured one. They are loaded only after the search for a
+    /// watchdog has ended, because they could take the configured watchdog's device name.
     postponed: Option<Vec<String>>,
     buttons: Buttons,
     checkup: Checkup,

@@ -1,9 +1,10 @@
 //! The search for a watchdog.
 //!
-//! Owns the order of preference, unless the cluster file names a driver. A hardware watchdog with its own driver comes first, then one on
-//! the management controller (IPMI). The kernel's software timer is used only if the cluster file
-//! allows it and no other watchdog appeared in time, because it cannot reset a dead kernel. The
-//! watchdog is opened here, and [`countdown`] chooses its timeout.
+//! Owns the order of preference, unless the cluster file names a driver. A hardware watchdog with
+//! its own driver comes first, then one on the management controller (IPMI). The kernel's software
+//! timer is used only if the cluster file allows it and no other watchdog appeared in time, because
+//! it cannot reset a dead kernel. The watchdog is opened here, and [`countdown`] chooses its
+//! timeout.
 
 use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
@@ -20,7 +21,7 @@ use crate::helpers::module_index::Index;
 
 /// Interval of the search while nothing is found.
 const LOOK_AGAIN: Duration = Duration::from_millis(250);
-/// The time that is assumed for a feeding if the BMC does not answer at boot.
+/// How long feeding the watchdog is assumed to take, if the BMC does not answer at boot.
 const SLOW_FEEDING: Duration = Duration::from_millis(250);
 
 /// The result of a search, as PID 1 gets it, with the descriptor that is attached.
@@ -99,7 +100,8 @@ impl Search {
             Some(granted) => granted,
             None => latest(watchdog.timeout()?),
         };
-        // Closing it now would leave it running. PID 1 reports errors that last.
+        // An error is ignored, because returning would close the device and leave the watchdog
+        // running unfed. PID 1 reports persistent errors.
         let _ = watchdog.feed();
         let caused_last_reset = watchdog.caused_last_reset().unwrap_or(false);
         let descriptor = match through_helper {

@@ -57,7 +57,7 @@ pub(crate) struct Host {
     roots: PathBuf,
     /// The listings of the image.
     listings: PathBuf,
-    /// The indexes of its roots.
+    /// The directory with the indexes of the image's roots.
     indexes: PathBuf,
     /// A directory of its own, in the same file system as `roots`.
     work: PathBuf,
@@ -70,7 +70,7 @@ pub(crate) struct Host {
 }
 
 pub(crate) fn run(pid1: Link) -> Result<()> {
-    // Without it, a root with very many files is refused.
+    // If this fails, only a root with very many files is refused later.
     let _ = kodo_sys::mount::allow_many_links();
     let host = Host {
         roots: "/srv".into(),
@@ -105,7 +105,7 @@ struct Helper {
     events: SyncSender<Event>,
     store: Store,
     persistence: Persistence,
-    /// By the names of their roots' directories.
+    /// The sites, keyed by the name of their root's directory.
     sites: BTreeMap<String, Site>,
     offer: Option<Offer>,
     active: Option<Update>,
@@ -114,11 +114,11 @@ struct Helper {
     applied: Applied,
     /// The device of the state partition.
     partition: Option<String>,
-    /// Whether the active update is on that partition, or was given to the persistence.
+    /// Whether the active update is on that partition, or was passed to the persistence thread.
     written: bool,
-    /// Whether the persistence is reading the partition.
+    /// Whether the persistence thread is reading the partition.
     loading: bool,
-    /// When the persistence's next answer is overdue, if it reads or writes.
+    /// The deadline for the persistence thread's next answer, while it reads or writes.
     disk_due_at: Duration,
     /// Bytes that were loaded or stored for the active update, and when that was last reported.
     progress: u64,
@@ -131,7 +131,7 @@ struct Helper {
 }
 
 fn serve(pid1: Link, host: Host) -> Result<()> {
-    // The limit holds the persistence back, so that it does not read the whole partition into memory.
+    // The bounded queue keeps the persistence thread from reading the whole partition into memory.
     let (events, queue) = mpsc::sync_channel(2);
     let mut requests = Link::new(Channel::from_fd(pid1.as_fd().try_clone_to_owned()?));
     let forward = events.clone();
@@ -436,7 +436,7 @@ impl Helper {
 
     fn collect_garbage(&mut self) {
         let updates = self.active.iter().chain(self.offer.iter().map(|offer| &offer.update));
-        // An index that is still to come may list any of it.
+        // Remove nothing while an index is missing, because that index may list any stored file.
         if !updates.clone().all(Update::is_known) {
             return;
         }

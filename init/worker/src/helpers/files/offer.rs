@@ -1,7 +1,8 @@
 //! An update that an operator has announced: receives its content, and tries it service by service.
 //!
 //! A trial runs the check command on a staged root, and then gives the files to the running
-//! service, or has PID 1 restart it in its new root. The node rolls back by itself if the service fails or the operator disappears.
+//! service, or has PID 1 restart it in its new root. The node rolls back by itself if the service
+//! fails or the operator disappears.
 
 use std::collections::BTreeMap;
 use std::io::Error;
@@ -50,7 +51,8 @@ impl Offer {
 }
 
 impl Helper {
-    /// Checks the room for the offer, and creates its roots once it is complete. An error refuses it for good.
+    /// Checks that the offered update fits into memory and onto the state partition, and creates
+    /// its roots once all content has arrived. After an error, the offer stays refused.
     pub(super) fn prepare_offer(&mut self) -> Result<()> {
         let has_grown =
             self.offer.as_mut().is_some_and(|offer| std::mem::take(&mut offer.update.has_grown));
@@ -160,7 +162,8 @@ impl Helper {
         self.enter(&delivery.service, phase);
     }
 
-    /// Has PID 1 try all new versions of a group, because one may need another.
+    /// Asks PID 1 to try the new versions of all services of `group` together, because they may
+    /// depend on each other.
     fn try_versions(&mut self, group: Option<usize>) -> Result<()> {
         let Some(plan) = self.offer.as_ref().map(|offer| Arc::clone(&offer.update.plan)) else {
             return Ok(());
@@ -200,7 +203,7 @@ impl Helper {
         }
     }
 
-    /// Acts on PID 1's verdict, unless the operator has given that trial up.
+    /// Acts on PID 1's verdict on the trial `number`, unless the operator has abandoned that trial.
     pub(super) fn follow(&mut self, number: u64, verdict: Verdict) -> Result<()> {
         let delivery = self.offer.as_ref().and_then(|offer| {
             let (service, _) = offer

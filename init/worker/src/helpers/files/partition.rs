@@ -1,5 +1,6 @@
-//! The helper's use of the state partition: when the persistence reads and writes, and what the status
-//! says about it. A disk that hangs is reported, and the files may then come from another node.
+//! The helper's use of the state partition: when the persistence thread reads and writes, and what
+//! the status reports about that. A disk that hangs is reported, and the files may then come from
+//! another node.
 
 use std::sync::Arc;
 

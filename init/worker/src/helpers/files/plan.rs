@@ -33,17 +33,18 @@ pub(crate) struct Delivery {
     pub(crate) id: ServiceId,
     /// The position of its group. The new versions of a group are tried together.
     pub(crate) group: Option<usize>,
-    /// The name of its root's directory. That of the image has the name of the service.
+    /// The name of its root's directory: `SERVICE` for the image's version, else `SERVICE@HASH`.
     pub(crate) directory: String,
-    /// The same before this update.
+    /// The value of `directory` before this update.
     pub(crate) previous: String,
-    /// The index of its root, unless that is the image's.
+    /// The index of its root; `None` if the service uses the root from the image.
     pub(crate) index: Option<Entry>,
-    /// Set if it is started or checked in another way, and can try that.
+    /// The new version to try. Set if the service's root, start settings or health check change,
+    /// unless it is a proxy or its whole group restarts.
     pub(crate) version: Option<Version>,
     /// The directory of the files, relative to the service's root.
     pub(crate) at: String,
-    /// The same in the image.
+    /// The value of `at` according to the image's cluster file.
     pub(crate) image_at: String,
     /// `None` if the service keeps the files that it has.
     pub(crate) listing: Option<Listing>,

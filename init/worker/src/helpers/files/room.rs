@@ -24,7 +24,8 @@ impl Helper {
         require_memory(needed.sum(), free_memory(self.store.directory())?)
     }
 
-    /// Fails if an update with roots could not be stored: its cluster file is useless without them.
+    /// Fails if an update with roots does not fit onto the state partition. Storing only its
+    /// cluster file would be useless without the roots.
     pub(super) fn check_partition(&self, update: &Update) -> Result<()> {
         let has_roots = update.plan.services.iter().any(|service| service.index.is_some());
         let Some(device) = self.partition.as_ref().filter(|_| has_roots) else { return Ok(()) };
@@ -39,13 +40,13 @@ impl Helper {
         match needed <= room {
             true => Ok(()),
             false => Err(Error::other(format!(
-                "the changes since its image need {needed} kB, and its state partition has room for {room} kB; {BY_IMAGE}"
+                "the changes since the node's image was built need {needed} kB, and its state partition has room for {room} kB; {BY_IMAGE}"
             ))),
         }
     }
 }
 
-/// The bytes that a file of this size takes.
+/// The memory that a file of `size` bytes occupies, rounded up to whole pages.
 pub(super) fn in_memory(size: u64) -> u64 {
     size.next_multiple_of(PAGE as u64)
 }

@@ -30,8 +30,8 @@ pub(super) fn has(path: &Path, wanted: Attributes) -> bool {
     })
 }
 
-/// Creates a directory with these items. None can end up outside it: each is new, and its parent is
-/// an earlier item that is a directory.
+/// Creates `directory` and the `items` in it. No item can escape the directory: its path must not
+/// exist yet, and its parent must be a directory that this call has created.
 pub(super) fn create(directory: &Path, items: &[Item], store: &Store) -> Result<()> {
     fs::create_dir(directory)?;
     let mut builder = Builder {
@@ -57,14 +57,17 @@ pub(super) fn create(directory: &Path, items: &[Item], store: &Store) -> Result<
 struct Builder<'a> {
     directory: &'a Path,
     store: &'a Store,
-    /// Files whose content is in use with other attributes, so that they cannot be hard links to it.
+    /// Files that had to be copied instead of hard-linked, because the file in the store is in use
+    /// with other attributes.
     copies: HashMap<(Id, Attributes), PathBuf>,
-    /// Their bytes, and the limit for those.
+    /// The bytes of memory that the copies occupy. They must not exceed `free`.
     copied: u64,
     free: u64,
 }
 
 impl Builder<'_> {
+    /// Creates one item. A regular file becomes a hard link into the store if possible, else a
+    /// copy.
     fn add(&mut self, Item { path, attributes, kind }: &Item) -> Result<()> {
         let place = self.directory.join(path);
         match kind {

@@ -75,7 +75,7 @@ impl Site {
         Ok(Site { installed, active: image.clone(), image, ..site })
     }
 
-    /// Creates the root of a new site as a twin of another one.
+    /// Creates this site's root as a hard-linked copy of the root of `other`.
     pub(super) fn copy(&mut self, other: &Site) -> Result<()> {
         self.installed.clone_from(&other.installed);
         discard(&self.originals)?;
@@ -83,7 +83,8 @@ impl Site {
         mirror(&other.root, &self.root)
     }
 
-    /// Gives a new site its first files. A restarted helper knows it only afterwards.
+    /// Installs the first files of a new site, and saves the site so that a restarted helper finds
+    /// it.
     pub(super) fn complete(&mut self, listing: &Listing, store: &Store) -> Result<()> {
         self.replace_files(listing, store)?;
         self.active = listing.clone();

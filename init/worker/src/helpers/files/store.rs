@@ -15,7 +15,7 @@ use kodo_config::secrets::hex;
 use kodo_sealed::transfer::{Extent, Range};
 use kodo_sys::Result;
 
-/// The ending of a file that is not verified yet.
+/// The extension of a file that is not verified yet.
 const PARTIAL: &str = "part";
 
 /// The distinct files of an update.
@@ -54,7 +54,8 @@ impl Store {
         self.complete.contains(id)
     }
 
-    /// Adds a file of the image. `link` gives it a path in the store, and returns whether it exists.
+    /// Adds a file of the image to the store. `link` must hard-link that file to the given path,
+    /// and return `false` if the image's file is not available.
     pub(super) fn adopt(&mut self, id: Id, link: impl FnOnce(&Path) -> Result<bool>) -> Result<()> {
         if self.partial.contains_key(&id) {
             self.remove(&id)?;

@@ -1,4 +1,5 @@
-//! The content that an update needs. That of a root is known only once its index has arrived.
+//! Tracks the file content that an update needs. A root's files are known only once its index has
+//! arrived.
 
 use std::collections::HashSet;
 use std::fs;
@@ -16,7 +17,7 @@ use super::{Host, root};
 pub(super) struct Update {
     pub(super) plan: Arc<Plan>,
     pub(super) wanted: Wanted,
-    /// The content that each boot brings.
+    /// The ids of content that the image has, and that therefore need not be stored on disk.
     in_image: HashSet<Id>,
     /// The indexes that have not been read, each with its service.
     unread: Vec<(Id, String)>,
@@ -37,11 +38,12 @@ impl Update {
         Update { plan: Arc::new(plan), wanted, in_image, unread, has_grown: true }
     }
 
-    /// Whether `wanted` is complete.
+    /// Whether all indexes have been read, so that `wanted` lists every file of the update.
     pub(super) fn is_known(&self) -> bool {
         self.unread.is_empty()
     }
 
+    /// Builds the request for the next piece of content that the store lacks.
     pub(super) fn next_wanted(&self, store: &Store) -> Message {
         Message::Want(transfer::pieces(store.missing(&self.wanted)).next().unwrap_or_default())
     }
@@ -62,7 +64,8 @@ impl Update {
         Ok(())
     }
 
-    /// Adds the files of the indexes that have arrived, and takes what it can from the image's roots.
+    /// Reads the indexes that have arrived, and adds their files to `wanted`. Files that the
+    /// service's root in the image already has are linked into the store.
     pub(super) fn read_indexes(&mut self, host: &Host, store: &mut Store) -> Result<()> {
         while let Some(at) = self.unread.iter().position(|(id, _)| store.has(id)) {
             let (index, service) = self.unread.swap_remove(at);
@@ -78,7 +81,7 @@ impl Update {
                 {
                     self.in_image.insert(id);
                     let path = host.roots.join(&service).join(item.path);
-                    // One of the service's `files` may have replaced it.
+                    // One of the service's `files` may have replaced the image's file at this path.
                     store.adopt(id, |to| match root::has(&path, item.attributes) {
                         true => fs::hard_link(&path, to).map(|()| true),
                         false => Ok(false),
@@ -89,7 +92,8 @@ impl Update {
         Ok(())
     }
 
-    /// The content for the state partition, with the indexes first. An inline update contains its own.
+    /// Lists the content to write to the state partition, indexes first. The list is empty for an
+    /// inline update, which already contains its files.
     pub(super) fn to_store(&self) -> Vec<Range> {
         let files = self
             .wanted

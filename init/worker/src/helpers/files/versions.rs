@@ -1,5 +1,5 @@
-//! The directories of services' versions. Each is complete before PID 1 hears of it, and stays until no
-//! process uses it.
+//! Creates and removes the root directories of service versions. Each directory is complete before
+//! it is reported to PID 1, and stays until no process uses it.
 
 use std::io::Error;
 

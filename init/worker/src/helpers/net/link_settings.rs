@@ -3,7 +3,7 @@
 use kodo_settings::network::LinkSettings;
 use kodo_sys::{Result, ethtool};
 
-/// Returns the keys of the cluster file that the driver has refused, each with its error.
+/// Applies the link settings to `nic`. Returns a message for each setting that the driver refuses.
 pub(super) fn apply(nic: &str, settings: &LinkSettings) -> Vec<String> {
     let LinkSettings { speed, autoneg, fec, pause, disabled_offloads } = settings;
     let mut refused = Vec::new();
@@ -27,8 +27,9 @@ pub(super) fn apply(nic: &str, settings: &LinkSettings) -> Vec<String> {
     refused
 }
 
-/// Sets the speed again if the link has another one: ixgbe, for one, returns to that of its SFP module. Each try takes the
-/// link down, so `tries` counts them. Returns the fault after the last one.
+/// Sets the configured speed again if the link runs at a different speed: ixgbe, for example,
+/// reverts to the speed of its SFP module. Each attempt takes the link down, so attempts are
+/// limited, and counted in `tries`. Returns a fault message when it gives up.
 pub(super) fn restore_speed(nic: &str, settings: &LinkSettings, tries: &mut u8) -> Option<String> {
     const TRIES: u8 = 3;
     let (wanted, actual) = (settings.speed?, ethtool::speed(nic).filter(|speed| *speed > 0)?);

@@ -140,10 +140,11 @@ fn plan(
     Some(Steering { interrupts: Processors::from([first]), spread })
 }
 
-/// Chooses one of the `allowed` processors for each interrupt, by its `old` affinity. The kernel would choose by free
-/// vectors, and could put two queues on one processor while another idles.
+/// Chooses one of the `allowed` processors for each interrupt, by its `old` affinity. The kernel
+/// would choose by free vectors, and could put two queues on one processor while another idles.
 ///
-/// An interrupt stays within its affinity if it can, because drivers choose well. `turn` lets NICs begin at different processors.
+/// An interrupt stays within its affinity if it can, because drivers choose well. `turn` lets NICs
+/// begin at different processors.
 fn place(old: &[Processors], allowed: &Processors, turn: usize) -> Vec<Processors> {
     let is_placed = |own: &Processors| own.len() == 1 && own.is_subset(allowed);
     let mut used = Vec::from_iter(old.iter().filter(|own| is_placed(own)).flatten().copied());

@@ -163,7 +163,7 @@ impl BootDisk {
         slot.read_all(first, &mut stored).map_err(wrong)?;
         if stored != pages {
             return Err(
-                format!("{name} returns other data than was written: replace the disk").into()
+                format!("{name} does not return the data just written: replace the disk").into()
             );
         }
         Ok(())

@@ -50,6 +50,7 @@ pub(crate) fn capacity(size: u64) -> u32 {
     (end(size).saturating_sub(LARGE) / 2).max(SMALL)
 }
 
+/// The number of whole pages in a partition of `size` bytes.
 fn end(size: u64) -> u32 {
     u32::try_from(size / PAGE as u64).unwrap_or(u32::MAX)
 }

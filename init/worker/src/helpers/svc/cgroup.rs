@@ -104,7 +104,8 @@ impl Tree {
         Cgroup::make(self.services().join(name), bounds)
     }
 
-    /// Makes the cgroup of a service's commands and jobs. A lack of memory does not kill them all.
+    /// Creates the cgroup for a service's commands and jobs. In this cgroup, the OOM killer kills
+    /// single processes instead of all of them.
     pub(super) fn make_for_runs(&self, service: &str, bounds: Bounds) -> Result<Cgroup> {
         let cgroup = self.make(&format!("{service}.run"), bounds)?;
         limit(&cgroup.path, "memory.oom.group", 0).map(|()| cgroup)
@@ -191,7 +192,8 @@ impl Cgroup {
     }
 }
 
-/// The name of the NIC of the port `lan`, below its VLAN and its bond. `links` is their directory in sysfs.
+/// Finds the name of the physical NIC of the port `lan`, by descending through any VLAN and bond.
+/// `links` is the sysfs directory of network interfaces.
 fn first_lan_nic(links: &Path) -> Option<String> {
     let is_lan = |link: &PathBuf| {
         fs::read_to_string(link.join("ifalias")).is_ok_and(|alias| alias.trim() == "lan")

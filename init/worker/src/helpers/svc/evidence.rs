@@ -19,7 +19,8 @@ use super::cgroup::read_number;
 const PATIENCE: Duration = Duration::from_secs(10);
 /// With fewer connections, a service that turns a client away is not full.
 const CROWD: u32 = 8;
-/// Bytes from one client between two samples that are more than the head of a request.
+/// If the service reads this many bytes from one client between two samples, they count as an
+/// upload, and not just as request headers.
 const UPLOAD: u64 = 64 * 1024;
 /// Datagrams a second that show a busy UDP service, unless another process sends them.
 const DATAGRAMS: u64 = 100;
@@ -109,7 +110,7 @@ fn clients(selected: impl Fn(&Socket) -> bool) -> Result<Vec<Socket>> {
     Ok(all)
 }
 
-/// Counts the connections of the `selected` listeners on which a client waits for data.
+/// Counts the accepted connections of the `selected` listeners that have unsent or unread data.
 pub(super) fn open_requests(selected: impl Fn(&Socket) -> bool) -> Result<u64> {
     let all = clients(selected)?;
     let waits =
@@ -204,7 +205,7 @@ pub(super) fn judge(
         Symptom::Silent if count.written + count.passed > 0 => serving,
         _ if any(Doing::Stopped) => Finding::Stopped,
         _ if count.uploads > 0 && count.abandoned == 0 => serving,
-        // It may take uploads and answer none, so `busy_timeout` must apply.
+        // The service may read uploads without ever answering, so `busy_timeout` must apply.
         _ if count.uploads > 0 => full,
         // Other processes may have sent these datagrams, so `busy_timeout` must apply.
         _ if answers_udp => full,

@@ -24,8 +24,9 @@ use crate::helpers::Index;
 const WINDOW: Duration = Duration::from_millis(250);
 /// An older sample is from before the present trouble, if the health check runs as often as usual.
 const RECENT: Duration = Duration::from_secs(4);
-/// The finding that a service serves stands so long for each of its sockets, up to a limit. Listing them after
-/// each failed check would take the processor from a busy service, and so make further checks fail.
+/// A `Serving` finding is cached for this long per socket of the service, up to `VALID_AT_MOST`.
+/// Listing the sockets after each failed check would take processor time from a busy service, and
+/// so make further checks fail.
 const VALID_PER_SOCKET: Duration = Duration::from_millis(1);
 const VALID_AT_MOST: Duration = Duration::from_secs(3);
 /// Interval of the measurements.
@@ -160,7 +161,7 @@ impl Examiner {
             let Some(open) = processes.lines().filter_map(open).max() else { continue };
             all.push(Limit::new(LimitKind::OpenFiles, name, open, *open_files));
             let most = kodo_web_server::CONNECTIONS as u64;
-            // Listing the sockets is not worth its cost while most places are free.
+            // Listing the sockets is not worth its cost below half of the connection limit.
             if *is_built_in && open >= most / 2 {
                 let _ = Index::of_this_kernel().load_with_dependencies("tcp_diag");
                 let used =

@@ -1,7 +1,7 @@
 //! When scheduled jobs run, and which of them have failed.
 //!
-//! Nodes exchange nothing about jobs. A node runs only those for a time at which it has already had
-//! the service for [`SKEW`], so the previous node cannot have run them.
+//! Nodes do not coordinate jobs. A node runs a job only if it has had the service for at least
+//! [`SKEW`] at the scheduled time, so the previous node cannot have run the same job.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -18,9 +18,10 @@ use kodo_sys::{Result, clock, time_of_day};
 
 use super::Helper;
 
-/// The largest difference between the nodes' clocks.
+/// The largest difference between the nodes' clocks that is tolerated.
 const SKEW: Duration = Duration::from_secs(30);
-/// As in cron(8), a step of more minutes is a correction: the new time counts at once.
+/// As in cron(8), a clock step of more than this many minutes is a correction: the schedule
+/// continues from the new time, without catching up or waiting.
 const CORRECTION: u64 = 180;
 
 #[derive(Default)]
@@ -38,7 +39,7 @@ struct Scheduled {
     title: String,
     job: Job,
     schedule: Schedule,
-    /// It starts as soon as its service is ready.
+    /// Whether the job is waiting to start, which it does as soon as its service is ready.
     is_due: bool,
 }
 
@@ -56,8 +57,8 @@ impl Jobs {
         first..next
     }
 
-    /// Marks the jobs that have become due. `now` is the time since the boot, and `time` the time of day.
-    /// Returns those that are skipped, because another node may have run them.
+    /// Marks the jobs that have become due. `now` is the time since boot, and `time` is Unix time.
+    /// Returns the titles of the jobs that are skipped because another node may have run them.
     fn advance(&mut self, now: Duration, time: Duration) -> BTreeSet<String> {
         let mut skipped = BTreeSet::new();
         for minute in self.new_minutes(time) {
@@ -75,6 +76,8 @@ impl Jobs {
 }
 
 impl Helper {
+    /// Replaces the scheduled jobs with those of `services`. Due jobs stay due, and the faults of
+    /// removed jobs are cleared.
     pub(super) fn set_jobs(&mut self, services: &[Option<ServiceSetup>]) -> Result<()> {
         self.jobs.advance(clock::boottime(), time_of_day::now());
         let mut old = std::mem::take(&mut self.jobs.all);
@@ -99,7 +102,8 @@ impl Helper {
         })
     }
 
-    /// Notes whether this node is the one that runs the jobs of a service.
+    /// Records whether this node runs the jobs of `service`. If not, cancels the service's due jobs
+    /// and clears their faults.
     pub(super) fn move_jobs(&mut self, service: ServiceId, is_here: bool) -> Result<()> {
         if is_here {
             self.jobs.arrivals.entry(service.0).or_insert_with(clock::boottime);
@@ -116,11 +120,11 @@ impl Helper {
         }
         for title in self.jobs.advance(now, time_of_day::now()) {
             let text = format!(
-                "job {title} is not run: its service has just arrived, and another node may have run it"
+                "job {title} is not run: its service has just started on this node, and another node may have run the job"
             );
             self.pid1.send(&FromSvc::Log(Class::WARN, text))?;
         }
-        // One in each turn, so that a stop does not wait for many.
+        // Start only one job per turn of the event loop, so that many jobs cannot delay a stop.
         let is_active = |id: ServiceId| {
             self.services
                 .get(usize::from(id.0))
@@ -146,8 +150,9 @@ impl Helper {
         })
     }
 
-    /// Raises the fault of the selected jobs of a service, or without a cause clears it. If the service has
-    /// left, no later run here could clear a fault, so the failure is only logged.
+    /// Raises a fault with `cause` for the selected jobs of `service`, or clears it if `cause` is
+    /// `None`. If the service has left this node, the failure is only logged, because no later run
+    /// here could clear the fault.
     pub(super) fn record_job(
         &mut self,
         service: ServiceId,

@@ -2,10 +2,9 @@
 //!
 //! Owns starting, signalling and reaping services and the node's own children, each in a cgroup. It
 //! learns of the end of its own children through their pidfds, and of adopted orphans through
-//! SIGCHLD. It also runs hooks, jobs and operators' commands,
-//! talks to the processes that run OCF agents, and reads the services'
-//! output. The node decides about restarts, timeouts and their order. PID 1 itself never forks
-//! after boot, because a fork may wait for memory.
+//! SIGCHLD. It also runs hooks, jobs and operators' commands, talks to the processes that run OCF
+//! agents, and reads the services' output. The node decides about restarts, timeouts and their
+//! order. PID 1 itself never forks after boot, because a fork may wait for memory.
 
 mod agent_channel;
 mod certificates;
@@ -50,7 +49,7 @@ use super::exit;
 
 const SIGKILL: i32 = 9;
 const EPERM: i32 = 1;
-/// Interval of looks at the clock, while there are runs or jobs.
+/// The interval at which deadlines and schedules are checked, while there are runs or jobs.
 const TICK: Duration = Duration::from_secs(1);
 
 const KEY_PID1: u64 = 0;
@@ -81,7 +80,8 @@ struct Helper {
     poller: Poller,
     signals: SignalFd,
     tree: Tree,
-    /// Attached with the first service.
+    /// Enforces the services' port restrictions. `None` before the first service, and after an
+    /// error.
     ports: Option<Guard>,
     services: Vec<Service>,
     children: [OwnChild; Process::ALL.len()],
@@ -193,7 +193,7 @@ impl Helper {
                         (None, Some(setup)) => self.add(setup)?,
                         (None, None) => {
                             failure = Some(std::io::Error::other(
-                                "a service is gone that was never there",
+                                "the new setup removes an unknown service",
                             ));
                             break;
                         }
@@ -280,6 +280,8 @@ impl Helper {
         }
     }
 
+    /// Applies the port restrictions and each service's exceptions. Attaches the guard on first
+    /// use.
     fn restrict_ports(&mut self, restrictions: &Restrictions) -> Result<()> {
         let guard = match &mut self.ports {
             Some(guard) => guard,
@@ -336,7 +338,7 @@ impl Helper {
                 service.next = Some((token, action.clone()));
                 return Ok(());
             }
-            // It would be public.
+            // Without the port guard, other hosts could reach the service's private ports.
             Action::Spawn(..)
                 if self.ports.is_none() && !service.setup.ports.private.is_empty() =>
             {
@@ -577,7 +579,8 @@ impl Helper {
         requests.pipe.take_if(|_| has_ended).map_or(Ok(()), |pipe| self.poller.remove(&pipe))
     }
 
-    /// Raises or clears the fault of a service that does not run, and logs its last output.
+    /// Raises the fault of a failing service with the reason `why`, and logs the service's last
+    /// output. Clears the fault if `why` is `None`.
     fn explain(&mut self, position: usize, why: Option<String>) -> Result<()> {
         let Some(Service { setup, output, .. }) = self.services.get(position) else {
             return Ok(());

@@ -16,14 +16,15 @@ use super::output::{Output, Rate};
 
 /// Lines that the reason of a rollback quotes.
 const QUOTED: usize = 3;
-/// Lines of one service that the console shows at once. It is slow, and the node's own log needs it.
+/// The largest burst of one service's lines on the console. The console is slow, and must stay
+/// available for the node's own log.
 const CONSOLE_BURST: u32 = 80;
 
 #[derive(Default)]
 pub(super) struct Observers {
     pub(super) console: Option<Link>,
     pub(super) admin: Option<Link>,
-    /// It gets the request logs.
+    /// The link to the notify process, which receives the request logs.
     pub(super) notify: Option<Link>,
     shown: BTreeMap<String, Rate>,
     /// The last distinct lines.
@@ -31,7 +32,8 @@ pub(super) struct Observers {
 }
 
 impl Observers {
-    /// Reads an output once, and sends its lines on, each after `prefix`.
+    /// Reads from `output` once, and sends each line, with `prefix`, to the console and admin
+    /// processes. Stops polling the pipe if it has closed.
     pub(super) fn relay(
         &mut self,
         (service, prefix): (&str, &str),

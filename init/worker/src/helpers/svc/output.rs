@@ -9,15 +9,15 @@ use std::time::Duration;
 /// Bytes of one line. The rest of a longer one is replaced by [`CUT`].
 const LINE: usize = 1024;
 const CUT: &str = " [cut]";
-/// Lines that may pass at once: several tracebacks.
+/// The burst size of the rate limit, in lines: enough for several tracebacks.
 const BURST: u32 = 500;
 /// Time after which one more line may pass.
 const REFILL: Duration = Duration::from_millis(100);
 /// Bytes of one read.
 const READ: usize = 16 << 10;
-/// Reads that empty a pipe of the usual size, and find its end.
+/// The number of reads needed to drain a pipe of the default size and reach end of file.
 pub(super) const DRAIN: usize = 5;
-/// The last distinct lines that explain a failure: their number, and their bytes in all.
+/// Limits for the last lines that a failure message quotes: the number of lines, and total bytes.
 const TAIL: (usize, usize) = (10, 500);
 
 /// A rate limit for lines.
@@ -28,6 +28,7 @@ pub(super) struct Rate {
 }
 
 impl Rate {
+    /// Takes a token from a bucket that holds `burst` tokens. Returns whether a line may pass.
     pub(super) fn take_token(&mut self, now: Duration, burst: u32) -> bool {
         let is_allowed = self.full_at + REFILL <= now + REFILL * burst;
         if is_allowed {
@@ -45,12 +46,12 @@ pub(super) struct Output {
     rate: Rate,
     /// Lines that were lost since the last one that passed.
     pub(super) dropped: usize,
-    /// It includes dropped lines, and those of earlier runs.
+    /// The last distinct unindented lines, including dropped lines and lines of earlier runs.
     pub(super) tail: VecDeque<String>,
 }
 
 impl Output {
-    /// Begins with the output of a new run.
+    /// Switches to the pipe of a new run, and resets everything except `tail`.
     pub(super) fn open(&mut self, pipe: OwnedFd) {
         *self =
             Output { pipe: Some(pipe), tail: std::mem::take(&mut self.tail), ..Output::default() };
@@ -66,6 +67,7 @@ impl Output {
         }
     }
 
+    /// Splits `bytes` into lines, and returns the complete lines that the rate limit lets pass.
     fn take(&mut self, now: Duration, bytes: &[u8]) -> Vec<String> {
         let mut lines = Vec::new();
         for byte in bytes {
@@ -80,6 +82,7 @@ impl Output {
         lines
     }
 
+    /// Completes the buffered line. Returns it, unless it is empty or the rate limit drops it.
     fn end_line(&mut self, now: Duration) -> Option<String> {
         let text = printable(&String::from_utf8_lossy(&self.line));
         self.line.clear();

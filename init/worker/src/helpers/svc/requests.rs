@@ -1,6 +1,7 @@
 //! Passes a service's request log on to the notify process, in batches.
 //!
-//! The pipe is always read, so the service never waits. What finds no room is dropped, and counted.
+//! The pipe is always read, so the service never blocks. Lines that do not fit into the backlog are
+//! dropped and counted.
 
 use std::collections::VecDeque;
 use std::os::fd::OwnedFd;
@@ -15,7 +16,7 @@ const BACKLOG: usize = 1 << 20;
 const BATCH: usize = 32 << 10;
 /// Bytes of a line. A syslog message has no room for more.
 const LINE: usize = 2048;
-/// The longest time for which lines wait for others.
+/// The longest time that a line waits for its batch to fill.
 const DELAY: Duration = Duration::from_millis(100);
 
 #[derive(Debug, Default)]
@@ -29,7 +30,7 @@ pub(super) struct RequestLog {
 }
 
 impl RequestLog {
-    /// Makes the pipe for a new process, and returns its end.
+    /// Drains the old pipe, and creates the pipe for a new process. Returns the write end.
     pub(super) fn open(&mut self, user: u32) -> Result<OwnedFd> {
         while self.read(Duration::ZERO) == Some(BATCH) {}
         let (reader, writer) = process::pipe(user)?;
@@ -62,6 +63,7 @@ impl RequestLog {
         }
     }
 
+    /// Moves the buffered line into a batch, or counts it as lost if the backlog is full.
     fn end_line(&mut self, now: Duration) {
         let has_room = |batch: &String| batch.len() < BATCH;
         if !self.batches.back().is_some_and(has_room) && self.batches.len() < BACKLOG / BATCH {
@@ -75,7 +77,8 @@ impl RequestLog {
         self.line.clear();
     }
 
-    /// Offers the batches that are due, until one is not taken.
+    /// If sending is due, passes each batch to `offer`. When `offer` returns `false`, keeps the
+    /// remaining batches and retries after [`DELAY`].
     pub(super) fn send(
         &mut self,
         now: Duration,

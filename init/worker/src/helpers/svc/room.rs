@@ -29,8 +29,8 @@ impl Rooms {
         self.next.saturating_sub(now)
     }
 
-    /// Checks the directories if that is due. Returns each service that has a fault, with its cause,
-    /// and each whose fault has ended.
+    /// Checks the directories if a check is due. Returns service names, each with the cause of its
+    /// fault, or with `None` if its fault has ended.
     pub(super) fn look(
         &mut self,
         now: Duration,
@@ -52,7 +52,8 @@ impl Rooms {
         ))
     }
 
-    /// Takes the percentage and the path of each running service's fullest directory.
+    /// Updates the set of services with a full directory, and returns the faults as `look` does.
+    /// `fullest` has each running service's fullest directory, as (percent used, path, service).
     fn judge<'a>(
         &mut self,
         fullest: impl Iterator<Item = (u8, &'a str, &'a str)>,

@@ -1,7 +1,8 @@
 //! Commands that run once in a service's root: those of operators, and scheduled jobs.
 //!
-//! The runs of a service share a cgroup beside it, with the same limits. So they do not count as its load,
-//! and their lack of memory does not kill it.
+//! The runs of a service share a cgroup that is separate from the service's, but has the same
+//! limits. So they do not count as the service's load, and the service survives if they run out of
+//! memory.
 
 use std::collections::BTreeMap;
 use std::os::fd::{AsFd as _, OwnedFd};
@@ -37,7 +38,8 @@ struct Run {
     command: Vec<String>,
     /// `None` until the operator has sent the command.
     child: Option<Child>,
-    /// Kept open, so that a lost connection is neither the end of the command's input nor a SIGPIPE.
+    /// Our ends of the command's stdin, stdout and stderr. They are kept open, so that a lost
+    /// connection causes neither end of file on stdin nor a SIGPIPE.
     pipes: [Option<OwnedFd>; 3],
     /// When it gets the next signal.
     deadline: Duration,
@@ -77,6 +79,8 @@ impl Runs {
 }
 
 impl Run {
+    /// Sends SIGTERM, records the reason, and schedules SIGKILL. Does nothing if the run has not
+    /// started, or is already being stopped.
     fn terminate(&mut self, why: &'static str) {
         if let Some(child) = self.child.as_ref().filter(|_| self.stopped.is_none()) {
             // This fails only if the process is gone.
@@ -91,7 +95,8 @@ impl Helper {
         &self.services[usize::from(id.0)]
     }
 
-    /// Takes the channel of an operator's command.
+    /// Registers a run for an operator's command, which arrives later on `channel`. Sends `Ready`
+    /// if the service is already on this node.
     pub(super) fn reserve(&mut self, id: ServiceId, channel: Option<OwnedFd>) -> Result<()> {
         let is_usable = |channel: &OwnedFd| {
             usize::from(id.0) < self.services.len()
@@ -107,7 +112,8 @@ impl Helper {
         Ok(())
     }
 
-    /// Kills the runs that may not continue. They get no grace, because a failover waits for the volume.
+    /// Records a service's presence on this node, notifies waiting operators, and kills the runs
+    /// that may not continue. They get no grace period, because a failover waits for the volume.
     pub(super) fn set_presence(&mut self, id: ServiceId, presence: Presence) -> Result<()> {
         let Some(service) = self.services.get_mut(usize::from(id.0)) else { return Ok(()) };
         let arrives = std::mem::replace(&mut service.presence, presence) == Presence::Absent;
@@ -130,6 +136,8 @@ impl Helper {
         self.move_jobs(id, presence >= Presence::Down)
     }
 
+    /// Starts `command` in the service's root, in the cgroup for runs. `event` is the value of
+    /// `KODO_EVENT`.
     fn spawn_run(
         &mut self,
         id: ServiceId,
@@ -243,7 +251,7 @@ impl Helper {
         self.end_run(number, result)
     }
 
-    /// Forgets a run, which kills the processes that it has left.
+    /// Removes a run, which kills its remaining processes, and reports its result.
     fn end_run(&mut self, number: u64, result: std::result::Result<Exit, String>) -> Result<()> {
         let Some(Run { service, owner, command, .. }) = self.runs.all.remove(&number) else {
             return Ok(());
@@ -256,7 +264,7 @@ impl Helper {
                 self.record_job(service, |job| job.name == name, cause.as_deref())
             }
             Owner::Operator(mut link) => {
-                // It is no longer polled if the operator has disconnected.
+                // This fails if the operator has disconnected, because the link was removed then.
                 let _ = self.poller.remove(&link);
                 link.offer(&RunEvent::Ended(result), None);
                 if let Some(program) = command.first() {

@@ -216,7 +216,8 @@ impl Service {
         Ok(true)
     }
 
-    /// Runs a command once, in a new root like that of the service. So it outlasts the service's restarts.
+    /// Runs a command in a separate instance of the service's root, so that the command survives
+    /// restarts of the service. `event` is the value of `KODO_EVENT`.
     pub(super) fn run_once(
         &self,
         command: &[String],
@@ -441,7 +442,9 @@ impl Service {
             .map_or(Ok(()), |main| process::signal(&main.pidfd, ask(self.setup.stop_signal)))
     }
 
-    /// Sends the main process its reload signal, if it is as ready as `needed`. Returns how ready it was.
+    /// Checks whether the main process handles its reload signal, and sends the signal if that
+    /// readiness is at least `needed`. Returns the readiness, or `None` if there is no process or
+    /// no reload signal, or if sending fails.
     pub(super) fn reload(&self, needed: Readiness) -> Option<Readiness> {
         let (main, signal) = self.main.as_ref().zip(self.setup.reload_signal.map(ask))?;
         let found = match process::disposition(main, signal) {

@@ -17,7 +17,8 @@ use kodo_sys::{clock, durable, mount};
 use super::file_system::{MODE, place};
 use super::{Outcome, Volume};
 
-/// Time for a directory that is no longer durable. Each of its files takes a synchronous write.
+/// The time limit for clearing the flags in a directory that is no longer durable. Each file takes
+/// a synchronous write.
 const CLEARING: Duration = Duration::from_secs(5);
 
 /// Makes exactly the configured directories durable, or fails at the deadline.
@@ -46,7 +47,7 @@ pub(super) fn attach(volume: &Volume, deadline: Duration) -> Outcome {
         Ok(())
     };
     attached().map_err(|error: Error| match error.kind() {
-        ErrorKind::TimedOut => "not all files are marked as `durable` yet: the next mount continues, or raise the volume's `start_timeout`".to_owned(),
+        ErrorKind::TimedOut => "not all files are marked as `durable` yet: marking continues at the next mount; to allow more time, raise the volume's `start_timeout`".to_owned(),
         _ => format!("`durable` cannot be applied: {error}"),
     })
 }
@@ -66,7 +67,7 @@ pub(super) fn detach(volume: &Volume) -> Result<()> {
     inner.try_for_each(|point| mount::unmount(&point))
 }
 
-/// Whether a path leads to a directory without a link.
+/// Whether `path` is a directory, and none of its components is a symbolic link.
 fn is_plain(path: &Path) -> bool {
     path.is_dir() && path.canonicalize().is_ok_and(|real| real == path)
 }

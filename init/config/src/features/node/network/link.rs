@@ -45,7 +45,7 @@ pub(super) fn read(sink: &mut Sink<'_>, raw: &mut Table) -> LinkSettings {
     }
 }
 
-/// The settings for a list of changes.
+/// Formats each link setting for the list of changes; `None` for a setting that is not set.
 pub(crate) fn describe(link: &LinkSettings) -> [Option<String>; 5] {
     let LinkSettings { speed, autoneg, fec, pause, disabled_offloads } = link;
     [
