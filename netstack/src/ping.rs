@@ -127,8 +127,8 @@ impl Target {
         self.answered = self.answered.max(Some(sent));
     }
 
-    /// When a pending request was sent. Behind a flood, an answer may come after its request is
-    /// forgotten. It is then dated to the boot, so it extends no lease.
+    /// Removes the pending request `seq`, and returns when it was sent. During a flood, a reply may
+    /// arrive after its request is forgotten. The result is then time zero, which extends no lease.
     fn take_request(&mut self, seq: u16) -> Option<Now> {
         let behind = self.seq.wrapping_sub(seq).cast_signed();
         if usize::try_from(behind).ok()? >= limits::ECHOES {

@@ -108,7 +108,7 @@ impl App {
         Arc::clone(&lock(&self.settings).0)
     }
 
-    /// Logs who has given a command that the node does not log itself.
+    /// Logs an operator's name and command. Use this for commands that PID 1 does not log.
     pub(crate) async fn log_command(&self, operator: &str, command: &str) {
         let mut text = format!("operator {operator}: {command}").replace(char::is_control, " ");
         text.truncate(text.floor_char_boundary(kodo_node::limits::LOG_TEXT));
@@ -129,7 +129,8 @@ impl App {
         }
     }
 
-    /// The status with all that this process knows of its own node. It is not judged yet.
+    /// The status with everything that this process knows about its own node. `api::judge` has not
+    /// filled in its health and problems yet.
     pub(crate) async fn local_status(&self) -> Result<api::Status, Failure> {
         let (mut status, config) = (self.bare_status().await?, self.config());
         self.heard.add_releases(&mut status, &config.release);
@@ -164,7 +165,8 @@ impl App {
         let (mut status, config) = (self.local_status().await?, self.config());
         for proxy in &config.proxies {
             let (routes, info) = tokio::join!(proxies::routes(proxy), proxies::info(proxy));
-            // One that runs and is late has not shown its files.
+            // A proxy that runs, but did not answer `info` in time, gets an empty description:
+            // which files it has loaded is unknown.
             let loaded =
                 info.map(|info| info.description).or(routes.first().map(|_| String::new()));
             status.loaded.extend(loaded.map(|description| (proxy.service.clone(), description)));

@@ -21,7 +21,7 @@ pub const REQUEST_TIMEOUT: Duration = Duration::from_secs(7);
 pub const BODY: usize = 1024;
 /// Bytes of a sealed update. The nodes' `reader` child accepts no more.
 pub const FILE: usize = (4 << 20) + 128 * 1024;
-/// Bytes of all such bodies at once. Further requests wait.
+/// Total bytes of the sealed request bodies in memory. Further requests wait.
 pub const BODIES: usize = 2 * FILE;
 /// Bytes of another node's request, which names the parts of files that it lacks.
 pub const MEMBER_BODY: usize = 64 * 1024;
@@ -107,7 +107,7 @@ pub const SYNCHRONIZED: Duration = Duration::from_secs(3600);
 pub const PROXY_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time between two looks at the states of a proxy's servers, for the log.
 pub const PROXY_LOOK: Duration = Duration::from_secs(3);
-/// The same for the log lines that it has dropped.
+/// Time between two checks of how many log lines a proxy has dropped.
 pub const PROXY_LOG_LOOK: Duration = Duration::from_secs(60);
 /// Time between two measurements of the limits that load can reach.
 pub const USAGE: Duration = Duration::from_secs(3);
@@ -121,7 +121,7 @@ pub const DROPS: usize = 200;
 pub const CAPTURE: usize = 96 << 10;
 /// Time in which a process must begin a stream. On a flooded node, it takes seconds to start.
 pub const STREAM_START: Duration = Duration::from_secs(30);
-/// Time in which a stream is offered again. An earlier one may still be ending.
+/// How long to keep offering a stream to its process, whose previous stream may still be ending.
 pub const STREAM_OFFERS: Duration = Duration::from_secs(6);
 /// Pause before a stream is offered to its process again.
 pub const STREAM_RETRY: Duration = Duration::from_millis(200);

@@ -1,7 +1,7 @@
 //! `/metrics`, in the classic text format of Prometheus.
 //!
-//! Every state has a series of 0 or 1, but a problem has one only while it lasts. Each node reports the cluster as it
-//! sees it; the rules in `docs/prometheus` fold several answers.
+//! Every state has a series with the value 0 or 1, but a problem has a series only while it lasts.
+//! Each node reports its own view of the cluster; the rules in `docs/prometheus` combine them.
 
 mod families;
 

@@ -1,7 +1,7 @@
 //! Derives typed values from the answers of releases before 0.5.0.
 //!
-//! This is the only code that reads a node's sentences. They are those of the released programs, so
-//! they never change. A typed field always wins.
+//! This is the only code that parses the text of a node's messages. The texts come from released
+//! programs, so they never change. A typed field always takes precedence.
 
 use crate::{
     Change, Cost, Error, ErrorCode, Event, EventKind, FileRead, NodeReport, Problem, Reason, Status,
@@ -28,7 +28,7 @@ impl Event {
 }
 
 impl FileRead {
-    /// Whether any change is `selected`.
+    /// Whether `selected` returns true for any change.
     pub fn has_change(&self, selected: impl Fn(&Change) -> bool) -> bool {
         match &self.settings {
             Some(all) => all.iter().any(selected),
@@ -48,8 +48,9 @@ fn change(line: &str) -> Option<Change> {
 }
 
 impl Status {
-    /// An older standby does not know that the service on a volume is down. So its "healthy" is checked
-    /// with the node that has the volume, if that is among `others`.
+    /// Checks a healthy status against the nodes among `others` that have a volume mounted, and
+    /// adds their problems. A standby before 0.5.0 does not know that a service on a volume is
+    /// down.
     #[must_use]
     pub fn checked_with(mut self, others: impl Iterator<Item = Status>) -> Status {
         if self.problems.is_empty() && self.volumes.iter().any(|volume| !volume.mounted) {
@@ -92,12 +93,14 @@ impl Status {
     }
 }
 
+/// Gives a problem the severity of its reason.
 fn rated(problem: Problem) -> Problem {
     Problem { severity: Some(problem.reason.severity()), ..problem }
 }
 
 impl NodeReport {
-    /// The problems of an older node, which lists only its `faults` as such.
+    /// Derives all problems of a node before 0.5.0 from its report. Such a node sends only its
+    /// `faults` as problems.
     #[must_use]
     pub fn old_problems(&self, faults: Vec<Problem>) -> Vec<Problem> {
         let volumes = self.volumes.iter().filter_map(|volume| {

@@ -105,7 +105,7 @@ impl BootServer {
         self.lan().contains(client) || self.networks.iter().any(|network| network.contains(client))
     }
 
-    /// Why a client may not fetch the files, if that is so.
+    /// Why a client may not fetch the boot files; `None` if it may.
     fn refusal(&self, client: IpAddr) -> Option<&'static str> {
         match self.range.filter(|_| self.only_range) {
             Some((first, last)) => {
@@ -121,7 +121,8 @@ impl BootServer {
         self.any_machine || !self.anonymous.is_empty()
     }
 
-    /// Whether [`UEFI`] is only GRUB, which needs TFTP, as on a node. Otherwise it contains the whole image.
+    /// Whether the file [`UEFI`] is just GRUB, which needs TFTP. That is so when a node is the boot
+    /// server. Otherwise the file contains the whole image.
     fn has_grub(&self) -> bool {
         self.directory.join("grub").exists()
     }

@@ -1,6 +1,7 @@
 //! Whether a flood of packets explains why pings get no answer.
 //!
-//! A flood follows the group, so it is no reason to move. A lost gateway is, also on a busy port.
+//! A flood would follow the group to another node, so it is no reason to move the group. A lost
+//! gateway is a reason, even on a busy port.
 
 use crate::limits::FLOODED_SILENCE;
 use crate::types::Now;
@@ -9,48 +10,53 @@ use crate::types::Now;
 #[derive(Clone, Copy, Debug, Default, Hash)]
 pub(crate) struct Flood {
     reported_at: Option<Now>,
-    /// The last sign that frames are only crowded out. A port that has lost its gateway shows none.
+    /// When a frame last got through, which shows that the port is only congested. This time stops
+    /// advancing if the gateway is lost.
     trickled_at: Now,
-    /// When other nodes last received this one, long after its last answered ping.
+    /// When other nodes last confirmed that this node's frames arrive, while its pings had long
+    /// gone unanswered.
     sent_at: Option<Now>,
 }
 
 impl Flood {
-    /// The port receives frames at the rate of a flood.
+    /// Records that the port receives frames at the rate of a flood.
     pub(crate) fn report(&mut self, now: Now) {
         self.reported_at = Some(now);
     }
 
-    /// A ping was answered, however late.
+    /// Records a ping reply, however late it is.
     pub(crate) fn handle_answer(&mut self, now: Now) {
         self.trickled_at = now;
     }
 
-    /// A heartbeat arrived after those of all peers were lost. Unlike an answer, it proves nothing
-    /// about the gateway, so it cannot renew an excuse that has ended.
+    /// Records a heartbeat that ends a silence of all peers on a public path. Unlike a ping reply,
+    /// it proves nothing about the gateway, so it counts only while `trickles` is still true.
     pub(crate) fn handle_gap(&mut self, now: Now) {
         if self.trickles(now) {
             self.trickled_at = now;
         }
     }
 
-    /// Other nodes receive this one, whose last answered ping was sent at `pinged_at`.
+    /// Records that this node's frames reach the other nodes. This counts only if a flood was
+    /// reported after `pinged_at`, when the last answered ping was sent.
     pub(crate) fn confirm_sending(&mut self, now: Now, pinged_at: Now) {
         if self.reported_at > Some(pinged_at) {
             self.sent_at = Some(now);
         }
     }
 
-    /// Pings are answered in time again.
+    /// Stops excusing missing replies, because pings are answered in time again.
     pub(crate) fn end(&mut self) {
         self.sent_at = None;
     }
 
+    /// Whether a frame has got through within the last `FLOODED_SILENCE`.
     pub(crate) fn trickles(&self, now: Now) -> bool {
         now < self.trickled_at + FLOODED_SILENCE
     }
 
-    /// Whether missing answers are excused. A report counts for `report_lasts`.
+    /// Whether a flood explains the missing ping replies: a flood was reported within the last
+    /// `report_lasts`, some frames still arrive, and the port can still send.
     pub(crate) fn excuses(&self, now: Now, report_lasts: Now) -> bool {
         self.reported_at.is_some_and(|at| now < at + report_lasts)
             && self.trickles(now)

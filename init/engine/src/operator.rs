@@ -252,7 +252,7 @@ impl Registers {
         self.groups[..self.count].iter().position(|known| *known == tag).map(GroupId::from_index)
     }
 
-    /// Whether an operator has set this register to another value here.
+    /// Whether `register` conflicts with a value that an operator has set on this node.
     pub(crate) fn contradicts_own(&self, register: &Register) -> bool {
         let is_operators = register.key != Key::File;
         is_operators

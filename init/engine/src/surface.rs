@@ -332,9 +332,9 @@ pub enum Event {
     Resumed { group: GroupId, epoch: u64 },
     /// This node can run no group, so it leaves the witness's vote to a silent peer.
     Abstains { peer: NodeId },
-    /// Whether a peer is off that was not met since this node's boot.
+    /// The power state of a peer that has not joined since this node booted.
     Unmet { peer: NodeId, off: bool },
-    /// A setting that was made here lost against one that was made while the nodes were apart.
+    /// A setting made on this node was overridden by one made on `by` during a network partition.
     Overridden { key: Key, by: NodeId },
     /// A resource ran and failed. With the number of failures on this node.
     Failed { resource: ResourceId, failures: u8, threshold: u8 },

@@ -37,8 +37,8 @@ pub fn spare_beats(lease: Now, keepalive: Now) -> u128 {
     beats.saturating_sub(1)
 }
 
-/// The longest stall of a healthy holder that never ends its lease. It may begin just before a
-/// heartbeat is due, or just before the confirmation of one arrives.
+/// The longest stall that a healthy holder always survives without losing its lease. At worst, the
+/// stall begins just before a heartbeat is due, or just before its acknowledgement arrives.
 pub fn survived_stall(lease: Now, keepalive: Now) -> Now {
     lease.saturating_sub(keepalive * if wants_answers(lease, keepalive) { 1 } else { 2 })
 }

@@ -20,7 +20,8 @@ pub struct Fact {
     pub duration: Option<Now>,
 }
 
-/// The kind of an event. Stored events have its position, so a new kind comes just before `Unknown`.
+/// The kind of an event. Stored events contain the variant's index, so add a new kind just before
+/// `Unknown`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum EventKind {
@@ -111,7 +112,7 @@ pub enum EventKind {
 
     /// A problem of the status has begun. `subject` is its reason.
     ProblemRaised,
-    /// It has ended.
+    /// A problem of the status has ended.
     ProblemCleared,
     /// This node resets itself.
     Reset,
@@ -194,7 +195,7 @@ impl Class {
         Class::new(Level::Alert, kind, subject)
     }
 
-    /// Names the other node.
+    /// Sets the other node that the event concerns.
     #[must_use]
     pub fn at(mut self, peer: &str) -> Class {
         self.fact.peer = name(peer);

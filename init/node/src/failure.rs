@@ -10,7 +10,8 @@ use crate::config::Target;
 use crate::io::{Exit, ProbeError, ServiceId};
 use crate::node::Node;
 
-/// A start that gives the same wrong page for this long is reported before its timeout.
+/// If the health check of a starting service gets the same wrong response for this long, that is
+/// reported without waiting for the start timeout.
 const WRONG_PAGE: Now = Now::from_secs(10);
 
 /// What has gone wrong in one run of a service.
@@ -54,7 +55,7 @@ pub(crate) struct Attempts {
     /// Since when its health check has had the present result.
     checked_at: Now,
     was_ready: bool,
-    /// With whether that run had been ready.
+    /// The failure of the last failed run, and whether that run had become ready.
     failed: Option<(Failure, bool)>,
 }
 
@@ -78,7 +79,7 @@ impl Attempts {
     }
 
     pub(crate) fn handle_failure(&mut self, why: FailedWhy) -> Failure {
-        // After any other failure, the exit is that of the node's own kill.
+        // After any other failure the node kills the process, so the exit status means nothing.
         let exit =
             self.present.exit.filter(|_| matches!(why, FailedWhy::Exited | FailedWhy::Spawn));
         let failure = Failure { why: Some(why), exit, ..self.present };
@@ -88,8 +89,9 @@ impl Attempts {
 }
 
 impl Node {
-    /// Why a service does not run here, if that is more than one crash. The answer lasts until the service
-    /// is ready, or its group is neither banned from this node nor tried here. Call it every second.
+    /// Why a service does not run here. A crash after it was ready counts only if its group is
+    /// banned. The failure is returned until the service is ready, or until its group is stopped
+    /// here without a ban. Call this every second.
     pub fn poll_failure(&mut self, service: ServiceId) -> Option<Failure> {
         let resource = self.resource_of(Target::Service(service))?;
         let (id, _) = (0..)

@@ -1,4 +1,4 @@
-//! Tells a flood from a dead network, while answers to pings are missing.
+//! Distinguishes a packet flood from a dead network, while ping replies are missing.
 //!
 //! A flood follows the VIP, so a failover would not help. The ports' counters are read only while
 //! pings go unanswered.
@@ -22,6 +22,7 @@ pub(crate) struct Meter {
 const _: () = assert!(limits::PORTS <= u64::BITS as usize, "a bit for each port");
 
 impl Node {
+    /// While ping replies are missing, schedules readings of the ports that have ping targets.
     pub(crate) fn watch_floods(&mut self) {
         if !self.engine.misses_pings(self.now) {
             self.meter.readings.clear();
@@ -38,6 +39,7 @@ impl Node {
         Some(Output::CountFrames(Port(port)))
     }
 
+    /// Records a port's total of received frames, and reports a flood if the total grows too fast.
     pub(crate) fn handle_frames(&mut self, port: Port, frames: u64) {
         let Ok(Some((before, at))) = self.meter.readings.insert(port, (frames, self.now)) else {
             return;

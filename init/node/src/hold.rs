@@ -23,7 +23,7 @@ pub(crate) struct Hold {
 }
 
 impl Hold {
-    /// A hold that is not wanted yet.
+    /// Creates a hold on `services`. It has no effect until `wanted` is set.
     pub(crate) fn of(services: impl Iterator<Item = ServiceIndex>) -> Hold {
         Hold { services: services.collect(), ..Hold::default() }
     }
@@ -46,7 +46,8 @@ impl Hold {
         self.wanted && self.services.iter().all(|service| supervisor.is_held_down(*service))
     }
 
-    /// Holds or releases one service whose turn it is. False if there is none.
+    /// Stops or releases the next service, once the previous one has finished stopping or starting.
+    /// Returns whether it did so.
     pub(crate) fn advance(&mut self, now: Now, supervisor: &mut Supervisor) -> bool {
         let (free, held) = self.services.split_at(self.services.len() - self.held);
         let is_starting = |service: &ServiceIndex| {
@@ -101,7 +102,7 @@ impl Node {
         })
     }
 
-    /// Takes one step of a volume's hold. False if there is none.
+    /// Advances one volume's hold by one step. Returns false if no hold can advance.
     pub(crate) fn advance_holds(&mut self) -> bool {
         self.holds.iter_mut().any(|hold| hold.advance(self.now, &mut self.supervisor))
     }

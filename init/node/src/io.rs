@@ -511,7 +511,8 @@ pub enum Refused {
     Promoted,
 }
 
-/// A fault that an operator can cause on purpose. Other nodes get its position, so a new one comes last.
+/// A fault that an operator can cause on purpose. The variant's index is sent to other nodes, so
+/// add new variants at the end.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Drill {
     /// Send KILL to the main process of every service.

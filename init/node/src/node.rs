@@ -63,7 +63,7 @@ pub struct Node {
     pub(crate) copies: [(CopyStatus, VolumeFacts); limits::VOLUMES],
     pub(crate) holds: [Hold; limits::VOLUMES],
     pub(crate) restarts: Restarts,
-    /// The number of operators' commands for each service.
+    /// The number of `kodo run` commands in progress for each service.
     pub(crate) runs: [u8; limits::SERVICES],
     pub(crate) attempts: [Attempts; limits::SERVICES],
     pub(crate) gates: [VipGate; limits::VIPS],

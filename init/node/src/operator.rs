@@ -121,7 +121,8 @@ impl Node {
             NoRestart::NotRunning => Refused::NothingToRestart,
             NoRestart::Promoted => Refused::Promoted,
         })?;
-        // Otherwise its group could come here meanwhile, and would be banned for a failed promotion.
+        // Report the restart of a promotable instance to the engine. Otherwise the group that
+        // promotes it could move here meanwhile, and be banned for a failed promotion.
         if self.resource_of(Target::Role(ServiceId(service.0))).is_some() {
             self.restarting |= 1 << service.0;
             self.report(self.service_resource(ServiceId(service.0)), Report::Restarting);
@@ -129,7 +130,8 @@ impl Node {
         Ok(())
     }
 
-    /// Reports one instance that runs again after an operator's restart. False if there is none.
+    /// Reports to the engine one instance that runs again after a deliberate restart. Returns false
+    /// if there is no such instance.
     pub(crate) fn report_restarted(&mut self) -> bool {
         let mut services = (0..u128::BITS - self.restarting.leading_zeros())
             .filter_map(|service| u8::try_from(service).ok());

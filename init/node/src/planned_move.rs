@@ -34,7 +34,7 @@ pub(crate) struct VipGate {
     until: Now,
     /// The node that shares the connections of the VIP, and until when.
     shared: Option<([u8; 6], Now)>,
-    /// That node is the previous holder. Then the sharing ends with the lease.
+    /// Whether the node in `shared` is the previous holder. If so, sharing ends with the lease.
     is_inherited: bool,
     /// The node that holds the VIP.
     holder: Option<[u8; 6]>,

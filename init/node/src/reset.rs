@@ -22,7 +22,8 @@ pub enum ResetCause {
 }
 
 impl Node {
-    /// The frames that give the other nodes the cause. A serial line would be too slow for them.
+    /// Builds the frames that report `cause` to the other nodes, each with the port to send it on.
+    /// Serial lines are left out, because they are too slow.
     pub fn reset_notices(
         &mut self,
         cause: ResetCause,

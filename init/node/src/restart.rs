@@ -25,7 +25,7 @@ const MOVE_PAUSE: Now = Now::from_secs(2);
 /// Time between the restarts of a clone's instances, unless `kodo apply` takes them in turn.
 const STAGGER: Now = Now::from_secs(20);
 
-/// The end of a trial.
+/// The result of a trial.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Tried {
     /// All its services are healthy.
@@ -49,26 +49,28 @@ pub enum Untried {
     Busy,
 }
 
-/// Sets of services have one bit for each.
+/// The state of restarts and trials. Each `u128` is a set with one bit for each service.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Restarts {
-    /// The services whose next spawn is another version.
+    /// The services that must restart to get another version.
     outdated: u128,
     current: Option<Restart>,
-    /// The services of the current trial, and those of them that still owe a health check.
+    /// The services of the current trial.
     on_trial: u128,
+    /// The services on trial that have yet to pass their final health check.
     unproven: u128,
     verdict: Option<Tried>,
 }
 
 #[derive(Clone, Debug)]
 struct Restart {
-    /// A member of the group, whose own id may change with the cluster file.
+    /// Identifies the group by a member, because the group's id may change with the cluster file.
     member: ResourceId,
-    /// Empty if only a health check is on trial.
+    /// The services to restart. Empty if only a health check is on trial.
     hold: Hold,
     phase: Phase,
-    /// An operator's preference, which the move of the role has replaced.
+    /// The operator's preferred node for the role. Moving the role overwrites that setting, so it
+    /// is restored after the restart.
     preferred: Option<NodeId>,
 }
 
@@ -98,6 +100,7 @@ fn bit(service: ServiceIndex) -> u128 {
     1 << service.0
 }
 
+/// Iterates over the services in a bit set.
 fn each(mut set: u128) -> impl Iterator<Item = ServiceIndex> {
     core::iter::from_fn(move || {
         let first = u8::try_from(set.trailing_zeros()).ok()?;
@@ -147,17 +150,19 @@ impl Restarts {
 
 /// After each of these calls, drain [`Node::poll`].
 impl Node {
-    /// Has a service restarted for another version, as soon as that is allowed. False if it is stopped.
+    /// Marks a service as outdated, so that it restarts as soon as that is allowed. Returns false,
+    /// and does nothing, if the service is stopped.
     pub fn outdate(&mut self, service: ServiceId) -> bool {
         let runs = self.supervisor.state(ServiceIndex(service.0)) != State::Stopped;
         self.restarts.outdated |= u128::from(runs) << service.0;
         runs
     }
 
-    /// Begins a trial of services of one group. Each has its new settings, and whether it restarts.
+    /// Begins a trial of services of one group. Each entry has a service, its new settings, and
+    /// whether it must restart.
     ///
     /// # Errors
-    /// Why nothing has changed.
+    /// If the trial cannot begin. Nothing has changed in that case.
     pub fn begin_trial(
         &mut self,
         services: &[(ServiceId, &ServiceConfig, bool)],
@@ -205,7 +210,7 @@ impl Node {
         self.supervisor.adopt(self.now, &self.config.supervisor, 0);
     }
 
-    /// The end of the latest trial, once.
+    /// Returns the result of the latest trial. Each result is returned only once.
     pub fn poll_trial(&mut self) -> Option<Tried> {
         self.restarts.verdict.take()
     }
@@ -218,7 +223,8 @@ impl Node {
 }
 
 impl Node {
-    /// Takes one step. False if there is none.
+    /// Advances the current restart by one step, or begins the next. Returns whether it made
+    /// progress.
     pub(crate) fn advance_restart(&mut self) -> bool {
         let Some(mut restart) = self.restarts.current.take() else { return self.begin_restart() };
         let has_left = |service| {
@@ -240,7 +246,8 @@ impl Node {
         has_advanced
     }
 
-    /// Leaves a service to the engine, or to its volume's hold.
+    /// Cancels the current restart if it includes `service`, so that the engine or a volume's hold
+    /// can control that service.
     pub(crate) fn abandon_restart_of(&mut self, service: ServiceIndex) {
         if let Some(restart) =
             self.restarts.current.take_if(|restart| restart.hold.services().contains(&service))
@@ -249,7 +256,7 @@ impl Node {
         }
     }
 
-    /// Whether the other instances of a clone are to get its new clients.
+    /// Whether new clients of a clone should go to other nodes, because the instance here restarts.
     pub(crate) fn drains(&self, group: GroupId) -> bool {
         let restart = self.restarts.current.as_ref().filter(|restart| {
             !restart.hold.services().is_empty() && !matches!(restart.phase, Phase::Queued { .. })
@@ -258,6 +265,8 @@ impl Node {
             && self.runs_elsewhere(group)
     }
 
+    /// Begins to restart the first group that has an outdated service and may restart now. Returns
+    /// whether there was such a group.
     fn begin_restart(&mut self) -> bool {
         for service in each(self.restarts.outdated) {
             let group = self.group_of(self.service_resource(ServiceId(service.0)));
@@ -304,7 +313,8 @@ impl Node {
         }
     }
 
-    /// `None` once the restart is over.
+    /// Does the work of the restart's current phase, and returns the phase to continue in, which
+    /// may be the same. Returns `None` once the restart is over.
     fn next_phase(&mut self, restart: &mut Restart, group: GroupId) -> Option<Phase> {
         let (now, promoter) = (self.now, self.promoter(group));
         let role_here = promoter
@@ -330,7 +340,7 @@ impl Node {
                     }
                 }
                 _ => {
-                    // This keeps the role away, or ends it here.
+                    // The engine does not promote a restarting instance, and ends its role.
                     if let Some((instance, _)) = promoter {
                         self.restarting &= !(1 << instance.0);
                         self.report(self.service_resource(instance), Report::Restarting);
@@ -361,7 +371,7 @@ impl Node {
                 return None;
             }
             Phase::Watching { .. } => {
-                // An instance on trial is better than none.
+                // If no node has the role, allow this instance to be promoted despite its trial.
                 if let Some((instance, role)) = promoter
                     && role_here.is_none()
                     && self.engine.holder(role).is_none()
@@ -384,12 +394,12 @@ impl Node {
         self.restarting |= 1 << instance.0;
         while self.report_restarted() {}
         if let Some(node) = preferred {
-            // It is refused if that node cannot have the group now.
+            // Restore the preferred node. This is refused if that node cannot run the group now.
             let _ = self.engine.handle_command(self.now, Command::Move(role, node, false));
         }
     }
 
-    /// The service of a clone that can have a role, and the group that gives it.
+    /// The promotable service of `clone`, and the group that promotes it.
     fn promoter(&self, clone: GroupId) -> Option<(ServiceId, GroupId)> {
         self.services_of(clone).find_map(|service| {
             let id = ServiceId(service.0);

@@ -1,8 +1,8 @@
 //! Where operators' commands and scheduled jobs may run.
 //!
-//! A command may be the repair of a service that cannot start. So while it runs, that service and the
-//! later ones of its group are parked if they fail. To the engine they have started: the group keeps
-//! its node, its volume and its database.
+//! An operator may run a command to repair a service that cannot start. So while a command runs,
+//! that service and the later ones of its group are *parked* if they fail: they stay down, but are
+//! reported to the engine as started. The group thus keeps its node, its volume and its database.
 
 use kodo_engine::surface::RunState;
 use kodo_resource::service::{ServiceIndex, State};
@@ -12,7 +12,7 @@ use crate::config::Target;
 use crate::io::ServiceId;
 use crate::node::Node;
 
-/// How far a service is on this node. Each value allows what the earlier ones do.
+/// What may run in a service's root on this node. Each variant also allows what earlier ones do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Presence {
     /// Nothing may run in its root: its group is elsewhere, it gets another version, or an import or export needs the volume.
@@ -27,7 +27,7 @@ pub enum Presence {
 }
 
 impl Node {
-    /// How far a service is on this node.
+    /// Whether commands and jobs may run in a service's root on this node.
     #[must_use]
     pub fn presence(&self, service: ServiceId) -> Presence {
         let index = ServiceIndex(service.0);
@@ -44,6 +44,8 @@ impl Node {
         }
     }
 
+    /// Records that a command for `service` begins or ends. A service is attended while a command
+    /// runs for it, or for an earlier service of its group.
     pub(crate) fn handle_run(&mut self, service: ServiceId, begins: bool) {
         let count = &mut self.runs[usize::from(service.0)];
         *count = count.saturating_add_signed(if begins { 1 } else { -1 });

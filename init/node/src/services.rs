@@ -85,7 +85,7 @@ impl Node {
             return;
         };
         self.probes[at] = None;
-        // The node's own kill may have caused a later result.
+        // Do not record the result for a service that is stopping: the stop may have caused it.
         if self.supervisor.services().nth(at).is_some_and(|(.., state)| state != State::Stopping) {
             self.attempts[at].handle_check(self.now, result.err());
         }

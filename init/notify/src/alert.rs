@@ -80,7 +80,7 @@ impl Alert {
     /// `None` if `event` is not of a kind that causes alerts.
     pub(crate) fn new(cluster: &str, event: &Event, events: &[Event]) -> Option<Alert> {
         let (_, severity, notification) = KINDS[rank(event.kind)?];
-        // These kinds also report problems of either severity, which the level then has.
+        // These kinds can be a warning or critical. The event's level decides which.
         let severity = match event.kind {
             EventKind::CertificateExpiry if event.level == Level::Alert => Severity::Critical,
             EventKind::NodeDead | EventKind::NoServer if event.level == Level::Warn => {

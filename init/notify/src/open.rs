@@ -1,7 +1,7 @@
 //! The one list of open problems, with what has been logged and sent about each. No I/O, and no clock.
 //!
-//! Events open problems early. The status opens those that no event has reported, as after a boot, and
-//! decides when a problem has ended.
+//! An event opens its problem at once. The status opens the problems that no event has reported,
+//! for example after a boot, and decides when a problem has ended.
 
 use std::collections::BTreeMap;
 use std::time::Instant;
@@ -27,7 +27,7 @@ impl Key {
         Key { kind: event.kind, subject: event.subject.clone(), peer: event.peer.clone() }
     }
 
-    /// The key by which the status knows an event's problem. There, all overload is one problem.
+    /// The key of the status problem that matches `event`. All overload events share one key.
     fn in_status(event: &Event) -> Key {
         match event.kind {
             EventKind::Overloaded => Key { subject: String::new(), ..Key::of(event) },
@@ -48,7 +48,7 @@ impl Key {
         Some(Key { kind, subject: fact.subject.to_string(), peer: peer.clone() })
     }
 
-    /// Whether `recovered` reports its end, for lack of another kind.
+    /// Whether this problem's end is logged as `Recovered`, because it has no end event of its own.
     pub(crate) fn ends_as_recovered(&self) -> bool {
         let mut rules = Reason::ALL.iter().filter_map(|reason| rule(*reason));
         rules.any(|(kind, _)| kind == self.kind)
@@ -60,17 +60,17 @@ impl Key {
 struct Entry {
     /// When it began; `None` once it has ended.
     since: Option<Instant>,
-    /// The status's last sentence about it.
+    /// The problem's latest message in the status.
     text: Option<String>,
     /// Whether an event has reported it.
     is_logged: bool,
     /// Whether this node has sent its beginning, and not yet its end.
     is_sent: bool,
-    /// The alert that pagers have, and the time of its next repetition.
+    /// The alert that was sent to the pagers, and when to repeat it.
     page: Option<(Alert, Instant)>,
 }
 
-/// The cluster file bounds the number of entries.
+/// The open problems. The cluster file bounds their number.
 #[derive(Default)]
 pub(crate) struct Open(BTreeMap<Key, Entry>);
 
@@ -111,7 +111,8 @@ impl Open {
             };
             let entry = self.0.entry(key.clone()).or_default();
             entry.text = Some(text.clone());
-            // What planned work causes, a missing node causes too. That has its own alert.
+            // The problems with the delay `LATER` also result from a missing node, which has its
+            // own alert. So restart their timers while a node is missing.
             entry
                 .since
                 .take_if(|_| lacks_node && after == limits::LATER && *reason != Reason::NodeAbsent);
@@ -120,7 +121,8 @@ impl Open {
                 Scope::Servers => reports_servers_of(&problem.subject, status),
                 Scope::EachNode | Scope::OneNode => true,
             };
-            // A standby has logged it without an alert, and must send one if it becomes active.
+            // A standby logs a server problem without an alert. It must log the problem again, and
+            // so send the alert, if it becomes active.
             entry.is_logged &= is_ours || reason.scope() != Scope::Servers;
             if now >= *entry.since.get_or_insert(now) + after && is_ours && !entry.is_logged {
                 entry.is_logged = true;

@@ -21,7 +21,8 @@ use crate::{limits, text};
 #[derive(Default)]
 pub(crate) struct Channels {
     pub(crate) alerts: Vec<Outbox<Alert>>,
-    /// The receivers that track the end of a problem, and whether each forgets one that is not repeated.
+    /// The receivers that track when a problem ends. The flag is true for a receiver that expires
+    /// an alert unless it is repeated.
     pub(crate) pagers: Vec<(Outbox<Alert>, bool)>,
     pub(crate) all_well: Vec<AllWell>,
     /// Receivers of LINUX-HA-MIB's traps.
@@ -44,7 +45,7 @@ impl Channels {
         self.linux_ha.iter().for_each(|outbox| outbox.push("trap", trap.clone()));
     }
 
-    /// Queues the alert, if there is one. Pagers get no information other than tests.
+    /// Queues the alert, if there is one. Pagers get no alerts of severity `Info`, except tests.
     fn alert(&self, open: &mut Open, alert: Option<Alert>) {
         let Some(alert) = alert else { return };
         self.alerts.iter().for_each(|outbox| outbox.alert(&alert));

@@ -32,7 +32,7 @@ const SETTINGS: [(&str, &str); 37] = [
     ("kernel/softlockup_panic", "1"),
     ("kernel/hardlockup_panic", "1"),
     ("kernel/panic_on_rcu_stall", "1"),
-    // Not so an NMI without a known source: some servers get one now and then.
+    // An NMI without a known source causes no panic, because some servers get one now and then.
     ("kernel/panic_on_io_nmi", "1"),
     ("kernel/hung_task_timeout_secs", "60"),
     ("kernel/hung_task_panic", "1"),
@@ -116,14 +116,15 @@ pub(crate) fn settle(notes: &mut Vec<(Class, String)>) {
     }
 }
 
-/// The fault of a node whose boot loader has not passed all parameters that it needs.
+/// Returns a fault if the kernel's command line lacks the preemption parameter, or one of the
+/// parameters that the cluster file sets (`of_file`).
 pub(crate) fn check_command_line(line: &str, of_file: &[String]) -> Option<Fault> {
     let needed = of_file.iter().map(String::as_str).chain([kodo_settings::image::PREEMPTION]);
     let missing = Vec::from_iter(
         needed.filter(|word| line.split_ascii_whitespace().all(|given| given != *word)),
     );
     let cause = format!(
-        "the boot loader must pass the `append` of this image's boot.json. It left out {}",
+        "the boot loader must pass the `append` value of this image's boot.json. It left out {}",
         missing.join(" ")
     );
     (!missing.is_empty()).then(|| Fault::new(Reason::Setup, "the kernel's command line", &cause))

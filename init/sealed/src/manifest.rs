@@ -16,7 +16,7 @@ use crate::root::Roots;
 const SEALED: Kind = Kind { magic: b"kodo file 3\0", purpose: b"kodo file 3", largest: LARGEST };
 const KEPT: Kind = Kind { magic: b"kodo kept 2\0", purpose: b"kodo kept 2", largest: LARGEST };
 
-/// These have a manifest and then its roots. They are used only if it has any.
+/// The formats in which the roots follow the manifest. They are used only if there are roots.
 const SEALED_ROOTS: Kind =
     Kind { magic: b"kodo file 4\0", purpose: b"kodo file 4", largest: LARGEST };
 const KEPT_ROOTS: Kind =
@@ -33,7 +33,8 @@ pub struct Manifest {
     pub key: Key,
     /// The listing of each service that has `files`, by the service's name.
     pub listings: BTreeMap<String, Listing>,
-    /// From an operator, the roots that change. From a node, all that are not those of its image.
+    /// In an operator's update, the roots that change. In a node's update, all roots that differ
+    /// from those of its image.
     #[serde(skip)]
     pub roots: Roots,
 }

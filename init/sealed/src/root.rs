@@ -10,8 +10,8 @@ use crate::files::{Entry, Id, IdHasher};
 
 /// The directory of an image with each service's [`Root`] as `NAME`, and its index as `NAME@index`.
 pub const DIRECTORY: &str = "/etc/kodo/roots";
-/// The mode in the [`Entry`] of a root's content, so that a file with new attributes is not sent again.
-/// None of a service's `files` has it.
+/// The fixed mode in the [`Entry`] of every file of a root, so that a file is not sent again when
+/// only its attributes change. No entry of a service's `files` has this mode.
 pub const CONTENT: u32 = 0o100_600;
 
 /// Roots by the names of their services.
@@ -37,7 +37,7 @@ pub struct Root {
 pub struct Item {
     /// Its path, without a leading slash and without links.
     pub path: String,
-    /// What hard links have in common.
+    /// Its mode, owner and modification time, which hard links to one file share.
     pub attributes: Attributes,
     /// Its kind and content.
     pub kind: ItemKind,

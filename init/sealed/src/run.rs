@@ -31,7 +31,8 @@ pub fn key(cluster: &Key) -> Key {
 /// From `kodo` to the node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
-    /// Has the serial number 0, and names that of the first event. It has no effect, because it can be replayed.
+    /// Opens a session, and sets the serial number of the first event. This request has the serial
+    /// number 0 and can be replayed, so it changes nothing on the node.
     Open(u64),
     /// Names the service. Answered by `Ready` when its group is on this node.
     Reserve(String),
@@ -61,10 +62,10 @@ pub enum Event {
 }
 
 impl Request {
-    /// Seals the request, behind its serial number. The nonce must be random.
+    /// Seals the request, and prefixes it with its serial number. The nonce must be random.
     ///
     /// # Errors
-    /// If it has more than a piece.
+    /// If the message is too large. Up to [`PIECE`] bytes of data always fit.
     pub fn seal(&self, key: &Key, serial: u64, nonce: [u8; NONCE]) -> Result<Vec<u8>, TooLarge> {
         Ok([&serial.to_le_bytes()[..], &REQUEST.seal(key, &[serial], nonce, self)?].concat())
     }
@@ -79,10 +80,10 @@ impl Request {
 }
 
 impl Event {
-    /// Seals the event, behind its length. The nonce must be random.
+    /// Seals the event, and prefixes it with its length. The nonce must be random.
     ///
     /// # Errors
-    /// If it has more than a piece.
+    /// If the message is too large. Up to [`PIECE`] bytes of data always fit.
     pub fn seal(&self, key: &Key, serial: u64, nonce: [u8; NONCE]) -> Result<Vec<u8>, TooLarge> {
         let sealed = EVENT.seal(key, &[serial], nonce, self)?;
         let length = u32::try_from(sealed.len()).map_err(|_| TooLarge)?;

@@ -22,8 +22,8 @@ pub const BOOT: &str = "/boot";
 /// The parameter on a node's kernel command line that has the name of its image.
 pub const PARAMETER: &str = "kodo.image";
 
-/// The file with the image's name, by which a node that booted over the network knows it. Only `kodo.img` and the
-/// files for network boot have it.
+/// The file from which a node that booted over the network reads its image's name. It exists only
+/// in `kodo.img` and in the files for network boot.
 pub const NAME: &str = "/etc/kodo/image";
 
 /// The kernel parameter on which heartbeats depend, and which a running node cannot set.

@@ -90,7 +90,7 @@ pub struct LinkSettings {
     pub fec: Option<String>,
     /// Whether pause frames are sent and obeyed. Without a value they are off, if the driver can do that.
     pub pause: Option<bool>,
-    /// By their short names in `ethtool`.
+    /// The offloads to turn off, by their short names in `ethtool`.
     pub disabled_offloads: Vec<String>,
 }
 #[cfg(test)]

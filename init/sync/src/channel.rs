@@ -5,8 +5,9 @@
 //! (4 bytes, little-endian) and ChaCha20-Poly1305 over postcard. Its nonce is the direction and its
 //! number.
 //!
-//! From 0.5.0 on, the random bytes begin with `SEPARATE`. If both sides' do, the secret is extended by the
-//! server's port, so a connection cannot be diverted to another directory. Removing the mark changes the key.
+//! From 0.5.0 on, the random bytes begin with the marker `SEPARATE`. If both sides send it, the
+//! server's port is appended to the secret, so a connection cannot be diverted to another
+//! directory. Removing the marker in transit changes the key.
 
 use std::io::{Error, ErrorKind, Read as _, Result, Write as _};
 use std::net::TcpStream;

@@ -8,7 +8,8 @@ pub fn read() -> String {
     fs::read_to_string("/proc/cmdline").unwrap_or_default().trim_end().to_owned()
 }
 
-/// The words `MODULE.NAME=VALUE` of a command line, without their prefix. The kernel applies them only to built-in modules.
+/// Extracts the parameters of `module` from a command line: `MODULE.NAME=VALUE` becomes
+/// `NAME=VALUE`. The kernel itself applies them only to built-in modules.
 #[must_use]
 pub fn module_parameters(line: &str, module: &str) -> String {
     let all = line.split_ascii_whitespace().filter_map(|word| word.split_once('.'));

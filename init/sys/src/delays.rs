@@ -9,7 +9,7 @@ use std::time::Duration;
 use crate::Result;
 use crate::processors::RESERVED;
 
-/// Sums since the thread's start.
+/// Cumulative times of a thread, and of the processor that is reserved for it.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Times {
     /// The thread ran.
@@ -30,7 +30,7 @@ pub struct Accounts {
 }
 
 impl Accounts {
-    /// Opens them for the calling thread.
+    /// Opens the accounting files for the calling thread.
     pub fn open() -> Result<Accounts> {
         Ok(Accounts {
             thread: File::open("/proc/thread-self/schedstat")?,
@@ -38,7 +38,7 @@ impl Accounts {
         })
     }
 
-    /// The present sums.
+    /// Reads the current totals.
     #[must_use]
     pub fn read(&self) -> Option<Times> {
         let (mut thread, mut processors) = ([0; 64], [0; 512]);

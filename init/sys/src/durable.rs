@@ -15,19 +15,19 @@ use crate::{Result, clock};
 
 /// The extended attribute of a file system's top directory that lists its marked directories.
 const RECORD: &str = "trusted.kodo.durable";
-/// Levels of directories. Each takes two descriptors.
+/// The maximum depth of the recursion. Each level holds two descriptors open.
 const DEPTH: usize = 200;
 
 /// Sets or clears the flag of a directory and of everything in it, without following links.
 ///
-/// A directory has the flag only while all its content has, and is skipped if it is right. So after
-/// `TimedOut`, another call continues setting it.
+/// A directory has the flag only while everything in it does, and is skipped if its flag already
+/// has the wanted value. So after `TimedOut`, another call continues setting the flag.
 pub fn mark(directory: &Path, is_durable: bool, deadline: Duration) -> Result<()> {
     let top = crate::open(directory, OFlags::DIRECTORY | OFlags::NOFOLLOW)?;
     mark_inode(&top, Some(0), is_durable, deadline)
 }
 
-/// `depth` is `None` for a regular file.
+/// Sets or clears the flag recursively. `depth` is a directory's depth, or `None` for a file.
 fn mark_inode(
     inode: &OwnedFd,
     depth: Option<usize>,
@@ -70,7 +70,7 @@ fn mark_inode(
     Ok(())
 }
 
-/// The directories that [`record`] has listed.
+/// Reads the list of directories that [`record`] has stored.
 pub fn recorded(top: &Path) -> Result<Vec<String>> {
     let mut list = vec![0; 64 << 10];
     let length = match rustix::fs::getxattr(top, RECORD, &mut list[..]) {
@@ -80,7 +80,7 @@ pub fn recorded(top: &Path) -> Result<Vec<String>> {
     Ok(String::from_utf8_lossy(&list[..length]).lines().map(str::to_owned).collect())
 }
 
-/// Lists directories at the top of their file system.
+/// Stores the list of `directories` in an extended attribute of `top`, their file system's root.
 pub fn record(top: &Path, directories: &[String]) -> Result<()> {
     let list = String::from_iter(directories.iter().map(|directory| directory.clone() + "\n"));
     Ok(rustix::fs::setxattr(top, RECORD, list.as_bytes(), XattrFlags::empty())?)

@@ -20,7 +20,8 @@ const SET_FEC: u32 = 0x51;
 /// Each FEC mode with its bit.
 const FEC_MODES: [(&str, u32); 5] =
     [("auto", 1 << 1), ("off", 1 << 2), ("rs", 1 << 3), ("baser", 1 << 4), ("llrs", 1 << 5)];
-/// Each offload with the command that reads it, and its bit in the result. The next command sets it.
+/// Each offload's name, the command that reads it, and its bit in the result. The command that sets
+/// it has the next higher number.
 const OFFLOADS: [(&str, u32, u32); 9] = [
     ("rx", 0x14, 1),
     ("tx", 0x16, 1),

@@ -1,7 +1,7 @@
 //! Limits the ports that the processes below a cgroup may bind, connect to, or send datagrams to.
 //!
-//! BPF programs run at these system calls, and at no packet. Landlock knows neither UDP nor addresses, and
-//! nftables cannot refuse a `bind`.
+//! The BPF programs run once for each such system call, not for each packet. Landlock would not do,
+//! because it supports neither UDP nor addresses, and nftables cannot refuse a `bind`.
 
 mod program;
 
@@ -16,7 +16,7 @@ use serde::{Deserialize, Serialize};
 use self::program::{Entry, List};
 use crate::{Result, bpf};
 
-/// More entries than the largest cluster file causes.
+/// The capacity of the BPF map, which is more than the largest cluster file needs.
 const ENTRIES: u32 = 1 << 20;
 
 /// A port of one protocol.
@@ -49,7 +49,7 @@ pub struct Restrictions {
 /// The exceptions for one cgroup.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Grant {
-    /// What its processes may do nevertheless.
+    /// The restricted uses that the cgroup's processes are allowed.
     pub uses: Vec<Use>,
     /// Ports whose sockets receive only through the loopback interface, whatever address they bind.
     pub private: Vec<Port>,

@@ -65,7 +65,7 @@ pub struct Child {
 }
 
 impl Child {
-    /// Kills it, and all other processes in its own root.
+    /// Kills the child. If it has its own root, this also kills all other processes there.
     pub fn kill(&mut self) {
         self.first = None;
         // This fails only if the process is gone.
@@ -489,7 +489,7 @@ pub fn pipe(owner: u32) -> Result<(OwnedFd, OwnedFd)> {
     Ok((reader, writer))
 }
 
-/// Gives a pipe room for so many bytes (`F_SETPIPE_SZ`, fcntl(2)).
+/// Sets a pipe's capacity in bytes (`F_SETPIPE_SZ`, fcntl(2)).
 pub fn resize_pipe(pipe: &OwnedFd, bytes: usize) -> Result<()> {
     Ok(rustix::pipe::fcntl_setpipe_size(pipe, bytes).map(drop)?)
 }

@@ -52,7 +52,8 @@ pub(crate) async fn serve(
     stop: impl Future<Output = ()>,
 ) {
     let stall = u32::try_from(limits::WRITE_STALL.as_millis()).unwrap_or(u32::MAX);
-    // Connections inherit both. Best effort: without the first, a vanished client keeps its place for longer.
+    // Accepted connections inherit both options. Errors are ignored: without the timeout, a
+    // vanished client only occupies its connection for longer.
     let _ = sockopt::set_tcp_user_timeout(&listener, stall);
     let _ = sockopt::set_tcp_nodelay(&listener, true);
     let mut pool = Pool {

@@ -20,7 +20,8 @@ type Version = (u64, u64, u64, i64, i64);
 /// A tag that is being computed, or has been.
 type Pending = watch::Receiver<Option<String>>;
 
-/// Small files are kept apart, so that they never displace a tag that took long.
+/// The cache of entity tags. Small files have their own map, so that they never evict the tag of a
+/// large file, which is slow to compute.
 #[derive(Debug, Default)]
 pub(crate) struct Tags {
     small: Mutex<BTreeMap<Version, String>>,

@@ -24,7 +24,7 @@ const PROMOTION_HEADER: HeaderName = HeaderName::from_static("kodo-promotion");
 const PROMOTION: HeaderValue = HeaderValue::from_static("5");
 const NODE_PAGE: &str = "/kodo";
 const INDEX: &str = "index.html";
-/// The most headers of a response.
+/// The maximum number of headers in a response.
 const HEADERS: usize = 9;
 
 /// The content that is served.

@@ -81,7 +81,9 @@ async fn admit_member(app: &App, parts: &Parts, tokens: &[Token]) -> Result<(), 
         parts.extensions.get().into_iter().for_each(Peer::is_operator);
         return Ok(());
     }
-    // The fixed token of older releases has crossed the LAN. What it can read is sealed, or no secret.
+    // Releases before 0.5.0 send a fixed token in clear text, so others may know it. It may always
+    // read, because the answers are sealed or not secret. It may write only until all other nodes
+    // are known to sign their requests.
     let is_needed = reads
         || !config.others.nodes.iter().all(|(name, _)| lock(&app.reports).signs_requests(name));
     let fixed = config.others.tokens.iter().filter(|_| is_small && is_needed).map(|secret| Token {

@@ -16,11 +16,11 @@ use tokio::net::TcpStream;
 use crate::AdminConfig;
 use crate::app::{App, lock, uptime_ms};
 
-/// The header of an answer with the challenge.
+/// The response header that carries the challenge.
 pub(crate) const CHALLENGE: &str = "kodo-challenge";
 const SCHEME: &str = "Kodo-Node ";
 
-/// This node's challenge of so many minutes ago.
+/// The challenge that this node issued `age` minutes ago.
 pub(crate) fn challenge(config: &AdminConfig, age: u64) -> String {
     format!("{:x}-{}", config.boot, (uptime_ms() / 60_000).saturating_sub(age))
 }
@@ -59,7 +59,7 @@ pub(crate) async fn request(
     let config = app.config();
     let method = if body.is_some() { Method::POST } else { Method::GET };
     let body = body.unwrap_or_default();
-    // The first attempt may only bring the challenge.
+    // If the known challenge is missing or stale, the first attempt is refused with a new one.
     for _ in 0..2 {
         let known = lock(&app.challenges).get(&address).cloned().unwrap_or(Some(String::new()));
         let proof = match &known {

@@ -8,7 +8,7 @@ use tokio::time::sleep;
 use crate::app::App;
 use crate::limits;
 
-/// Repeats the list, because the console forgets an old one. Runs forever.
+/// Sends the list of problems regularly, because the console discards a stale list. Runs forever.
 pub(crate) async fn inform(app: Arc<App>) {
     while app.config().boot != 0 {
         sleep(limits::CONSOLE).await;

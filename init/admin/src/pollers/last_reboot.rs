@@ -13,9 +13,9 @@ use tokio::time::{Instant, sleep};
 use crate::app::{App, lock, now_ms};
 
 const PAUSE: Duration = Duration::from_secs(5);
-/// Time for evidence, after which the cause counts as unknown.
+/// How long to wait for evidence before the cause is logged as unknown.
 const PATIENCE: Duration = Duration::from_secs(20);
-/// Time in which anything of a previous boot is expected.
+/// How long to look for any sign of a previous boot.
 const SEARCH: Duration = Duration::from_secs(120);
 const UNKNOWN: &str =
     "the cause is unknown: a power loss, the reset button, the watchdog or a kernel panic";
@@ -24,11 +24,13 @@ const UNKNOWN: &str =
 enum Finding {
     /// No previous boot is known.
     Nothing,
-    /// It was shut down, or the cause is in the log already.
+    /// The previous boot ended with a shutdown, or the cause of its end is logged already.
     Settled,
+    /// The previous boot ended without a shutdown. Contains the cause, if that is known.
     Unplanned(Option<String>),
 }
 
+/// Waits for evidence of how the previous boot ended, and logs an unplanned reboot with its cause.
 pub(crate) async fn explain(app: Arc<App>) {
     let began = Instant::now();
     while began.elapsed() < SEARCH {
@@ -55,9 +57,9 @@ pub(crate) async fn explain(app: Arc<App>) {
     }
 }
 
-/// What `events`, in the order of their times, show of the end of the boot before this one.
+/// Determines how the boot of `node` before `boot` ended. `events` must be sorted by time.
 fn find(events: &[Event], node: &str, boot: &str) -> Finding {
-    // Without the first line, this process has restarted long after the boot.
+    // If the boot's first event is gone, this process has restarted long after the boot.
     let Some(start) = events.iter().position(|event| event.boot == boot && event.seq == 0) else {
         return Finding::Nothing;
     };

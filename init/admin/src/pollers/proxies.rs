@@ -83,7 +83,7 @@ pub(crate) async fn watch(app: Arc<App>, proxy: Proxies) {
     }
 }
 
-/// Logs how many lines HAProxy has dropped. It does that when its threads write at the same moment.
+/// Logs how many log lines HAProxy has dropped, which happens when its threads write at once.
 async fn watch_log(app: Arc<App>, proxy: Proxies) {
     let mut known = 0;
     loop {

@@ -1,7 +1,8 @@
 //! Reports between the nodes' APIs: events, members' states, load and the time of day.
 //!
-//! Requests between nodes cross the network in clear text, so they must open nothing. A report is sealed
-//! with a key that is derived from the cluster key, as the answer to one random request.
+//! Requests between nodes cross the network in clear text, so a captured request must not reveal
+//! any data. A report is sealed with a key that is derived from the cluster key, as the answer to
+//! one random request.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -74,7 +75,7 @@ impl Newest {
     }
 }
 
-/// By node.
+/// The newest report of each other node, by the node's name.
 #[derive(Debug, Default)]
 pub(crate) struct Reports(BTreeMap<String, Newest>);
 
@@ -136,7 +137,7 @@ impl Reports {
     }
 }
 
-/// What only this node knows.
+/// Builds this node's report: the state that the other nodes cannot observe themselves.
 pub(crate) fn own(app: &App, status: &api::Status) -> NodeReport {
     let members = status.groups.iter().flat_map(|group| &group.members);
     let failed = status.groups.iter().filter(|group| group.failures > 0);

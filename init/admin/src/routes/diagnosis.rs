@@ -94,7 +94,8 @@ async fn capture(
     reader.answer(Process::Capture, &task, "application/x-pcapng").await
 }
 
-/// Passes a request of `kodo run` on. This process can neither open it nor read the answer.
+/// Forwards a sealed request of `kodo run` to the run process. This process can decrypt neither the
+/// request nor the answer.
 async fn run(mut reader: Reader, Sealed(request): Sealed) -> Result<Response, Failure> {
     let memory = kodo_channel::memory::share(&request);
     reader.attached =

@@ -93,7 +93,7 @@ impl Reader {
                     return Err(Failure::new(
                         ErrorCode::Forbidden,
                         why,
-                        "--cluster with the file and the key that the nodes have",
+                        "pass --cluster FILE with the same cluster key that the nodes use",
                     ));
                 }
                 Ok((Begin::Busy, _)) => is_busy = true,

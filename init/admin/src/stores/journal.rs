@@ -202,7 +202,8 @@ impl Journal {
 
     fn restore(&mut self, cluster: &str, bytes: &[u8]) {
         if let Ok((FORMAT, of, mut runs)) = postcard::from_bytes::<(&str, &str, Vec<Run>)>(bytes) {
-            // 0.2.0 and 0.3.0 stored `Other` under the numbers of these kinds, which always have a subject.
+            // Releases 0.2.0 and 0.3.0 stored `Other` under the numbers that these two kinds have
+            // now. A real event of these kinds always has a subject.
             for event in runs.iter_mut().flat_map(|run| &mut run.events) {
                 if matches!(event.kind, EventKind::CertificateExpiry | EventKind::ProcessDown)
                     && event.subject.is_empty()

@@ -13,12 +13,14 @@ pub struct Fault {
     pub reason: Reason,
     /// What it concerns. With the reason, this identifies the fault.
     pub subject: String,
-    /// An error or a measurement, only for display. For a process, its job.
+    /// An error or a measurement, only for display. With `Reason::Process`, the task that the
+    /// process cannot do.
     pub cause: String,
 }
 
 impl Fault {
-    /// Cuts both texts to one short line, because they may quote a remote server.
+    /// Creates a fault. `subject` and `cause` are each cut to one short line, because they may
+    /// quote a remote server.
     #[must_use]
     pub fn new(reason: Reason, subject: &str, cause: &str) -> Fault {
         let line = |text: &str, bytes| {
@@ -38,7 +40,7 @@ impl Fault {
         self.reason == reason && self.subject == subject
     }
 
-    /// The log line about its end.
+    /// The line to log when this fault is cleared.
     #[must_use]
     pub fn end(&self) -> String {
         let subject = &self.subject;
@@ -52,7 +54,7 @@ impl Fault {
         }
     }
 
-    /// The problem in the status of `node`, which has this fault.
+    /// Converts this fault of `node` to a problem for the status.
     #[must_use]
     pub fn problem(&self, node: &str) -> Problem {
         let colon = if matches!(self.reason, Reason::Process | Reason::Channel) { "" } else { ":" };

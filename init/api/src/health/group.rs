@@ -110,7 +110,7 @@ fn barred(status: &Status, group: &Group, node: &str) -> Option<String> {
     Some(format!("{name} may not run on {node} at present: {why}"))
 }
 
-/// The reason and the sentence if a group does not run where or as it should.
+/// The reason and the message for a group that is down, or has too few clone instances.
 fn placement_problem(status: &Status, group: &Group) -> Option<(Reason, String)> {
     let (name, own) = (&group.name, &status.node);
     let waits = group.waits_for.as_ref();

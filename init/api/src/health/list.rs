@@ -3,8 +3,8 @@
 use crate::{Health, Problem, Reason, Scope, Severity, Status};
 
 impl Status {
-    /// Adds a problem behind those that are at least as severe, and marks the status as degraded.
-    /// Nothing else may mark it so, which ensures that each cause has its alert.
+    /// Inserts a problem after those that are at least as severe, and marks the status as degraded.
+    /// No other code may set `Degraded`, which ensures that every cause has an alert.
     pub fn add_problem(&mut self, problem: Problem) {
         let at = self.problems.partition_point(|known| known.severity >= problem.severity);
         self.health = Health::Degraded;
@@ -19,14 +19,15 @@ impl Status {
         problems.into_iter().for_each(|problem| self.add_problem(problem));
     }
 
-    /// Adds these problems, in place of those that are the same but for their text.
+    /// Adds the problems in `better`, replacing any with the same kind, subject and peer.
     pub fn prefer_problems(&mut self, better: &[Problem]) {
         let mut rest = core::mem::take(&mut self.problems);
         rest.retain(|problem| !better.iter().any(|other| other.is_same(problem)));
         self.set_problems(better.iter().cloned().chain(rest));
     }
 
-    /// Takes what only another node knows from that node's own problems.
+    /// Merges the `problems` that `node` has reported: adds those that only `node` can see, and
+    /// adopts its more detailed text for its hardware problems and bans.
     pub fn add_report(&mut self, node: &str, problems: &[Problem]) {
         for problem in problems {
             if problem.reason.scope() == Scope::OneNode {

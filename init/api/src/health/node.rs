@@ -121,7 +121,8 @@ pub(super) fn check_node(status: &Status, node: &Node, concerns: &mut Vec<Proble
     }
 }
 
-/// The sentence about the holdup of a status, if it has one.
+/// Explains why the node does not take over from missing nodes, and what the operator can do.
+/// `None` if nothing blocks a takeover.
 pub(super) fn holdup(status: &Status) -> Option<String> {
     let dead = status.nodes.iter().filter(|node| node.role == ClusterRole::Dead);
     let (own, dead) =

@@ -35,7 +35,8 @@ impl Balancer {
         let down = down.map(move |server| {
             format!("{name}: server {} is down: {}", server.address, server.reason)
         });
-        // Then other nodes serve the clients, which is the problem `cut-off`.
+        // If this node is cut off from the servers, other nodes serve the clients. That is reported
+        // as the problem `cut-off`, not as an outage.
         let is_cut_off = status
             .groups
             .iter()

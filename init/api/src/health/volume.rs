@@ -22,7 +22,8 @@ impl Volume {
         problem.or_else(|| self.replication_concern(node))
     }
 
-    /// What only the node that has it mounted can know.
+    /// A warning if the volume is nearly full, or its file system has errors. Only the node that
+    /// has mounted the volume can know this.
     #[must_use]
     pub fn usage_concern(&self) -> Option<String> {
         let (name, used) = (&self.name, self.used_percent?);

@@ -1,4 +1,4 @@
-//! Texts that are only displayed. The sentence of a problem stands beside its rule, in `health`.
+//! Texts that are only displayed. The message of a problem is next to its check, in `health`.
 
 pub mod nagios;
 mod refusal;

@@ -2,7 +2,8 @@
 
 use crate::{ClusterRole, Severity, Status};
 
-/// Makes a text fit for a plugin: a bar would begin the performance data, and only the first line counts.
+/// Joins a text into one line, and replaces each `|`. Nagios shows only the first line, and reads
+/// what follows a `|` as performance data.
 #[must_use]
 pub fn line(text: &str) -> String {
     Vec::from_iter(text.replace('|', "/").split_whitespace()).join(" ")

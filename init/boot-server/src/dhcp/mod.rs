@@ -210,7 +210,8 @@ impl Dhcp {
         Some((request.reply(&Reply { file: &file, ..reply }), kind))
     }
 
-    /// The boot file in a slot: by its URL if the client can use that, because TFTP is slow.
+    /// The boot file to offer from `slot`: an HTTP URL if the client can use one, because TFTP is
+    /// slow, and otherwise a TFTP path.
     fn boot_file(&self, method: Method, is_ipxe: bool, slot: &str) -> String {
         let file = if method == Method::Bios { BIOS } else { UEFI };
         let url = match method {

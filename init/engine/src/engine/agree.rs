@@ -32,12 +32,14 @@ impl Engine {
             return;
         };
         let me = self.config.me;
-        // A third node's view also shows that a silent member has gone on.
+        // A non-member's view counts too if it includes a silent member of this node's view: that
+        // member has continued without this node.
         let has_silent_member = |theirs: View| {
             theirs.members.both(self.fellows()).iter().any(|node| self.alive(node).is_none())
         };
         let gone_on = self.others().any(|node| {
-            // The deaf node of a pair is about to count as dead. Its view must not stop this node.
+            // In a pair, a peer that receives no heartbeats from this node will soon count as dead.
+            // Its view must not stop this node.
             let reported = self
                 .reported(node)
                 .filter(|reported| self.node_count() > 2 || reported.mesh.contains(me));

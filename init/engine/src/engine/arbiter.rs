@@ -30,7 +30,7 @@ struct Told {
     /// The newest logged answer.
     reported: Option<(Word, Option<Holder>, Now)>,
     rejected: Option<Now>,
-    /// Since when each round trip has been too long, and the newest of them.
+    /// While round trips are too long: when that began, and the latest round-trip time.
     slow: Option<(Now, Now)>,
 }
 
@@ -64,7 +64,7 @@ impl Engine {
         } else if let Some(reading) = self.witness().and_then(Client::reading) {
             self.compare_clocks(None, reading);
             self.extend_rights(now, reading.asked);
-            self.time_witness(now, now - reading.asked);
+            self.record_round_trip(now, now - reading.asked);
         }
         self.decide(now);
         result
@@ -75,8 +75,9 @@ impl Engine {
         self.witness.as_ref().map(|witness| &witness.client)
     }
 
-    /// A vote must arrive before the one of the previous keepalive has expired, with room to spare.
-    fn time_witness(&mut self, now: Now, round_trip: Now) {
+    /// Records whether the round trip to the witness is too long to sustain a lease. Each vote must
+    /// arrive well before the vote of the previous keepalive expires.
+    fn record_round_trip(&mut self, now: Now, round_trip: Now) {
         let longest = self.config.timing.lease.saturating_sub(self.config.timing.keepalive) * 3 / 4;
         if let Some(witness) = &mut self.witness {
             let since = witness.told.slow.map_or(now, |(since, _)| since);

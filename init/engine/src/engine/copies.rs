@@ -53,11 +53,12 @@ const STILL_LENDS: i16 = 8;
 const WAITS_LONG: i16 = 16;
 /// As a holder, that node then waits for a new vote of the witness. Older releases do not.
 const AWAITS_VOTE: i16 = 32;
-/// That node is [`level`].
+/// That node's replica is not ahead of its partner's: see [`level`].
 const LEVEL: i16 = 64;
 /// An arbiter could prove that the copy there is current.
 const HOPEFUL: i16 = 128;
-/// The last report of the first, or of the second, node with a copy had [`LEVEL`].
+/// One bit for each of the two nodes with a replica. The sender sets it if the last report that it
+/// received from that node had [`LEVEL`].
 const RELAYS_LEVEL: [i16; 2] = [256, 512];
 
 /// What this node knows of the copies of a group's data.
@@ -70,7 +71,8 @@ pub(crate) struct Copies {
     level: Level,
     /// This node's clock may have stood still until then, so no right counts from an earlier time.
     awake: Now,
-    /// The partner may have gone on alone meanwhile: it has not said since then that it is in sync or level.
+    /// The partner may have run degraded while this node was paused: it has not reported since
+    /// `awake` that it is in sync or level.
     doubted: bool,
     /// From when a right counts that this node lent and that may not be over yet, and with which
     /// heartbeat it was lent.
@@ -207,7 +209,7 @@ impl Engine {
         let (leased, lease_end) = (self.holds_lease(now), asked + self.config.timing.lease);
         for group in &mut self.groups {
             group.copies.right.hear_witness(now, &answer, lease_end);
-            // A lease that has expired and returned may have been the partner's in between.
+            // If the lease expired and was regained, the partner may have held it in between.
             let holds = leased && group.claim.may_act() && !group.yielding;
             let is_current = holds || group.copies.right.is_valid(now);
             group.copies.level.hear_witness(&answer, is_current, lease_end);

@@ -57,13 +57,15 @@ impl Engine {
             Some(line) => Desired::Rest(line.cause.reason()),
         };
         match wish {
-            // Its dependents cannot see that its role is lost, and would never stop first.
+            // A group waits for its dependents to stop first, unless it has lost its role. They
+            // cannot see that loss, so they would never stop.
             Desired::Rest(_) if self.is_needed(id) && !self.has_lost_role(id) => Desired::AsIs,
             wish => wish,
         }
     }
 
-    /// A group that must not be touched only resumes. The plan has no node for it then, or this one.
+    /// The desired state of a group that is unmanaged or in maintenance. It stays as it is, except
+    /// that it resumes after an expired lease if the plan assigns it to no other node.
     fn while_pinned(&self, id: GroupId) -> Desired {
         let is_free = self.plan.lines[id.index()]
             .is_some_and(|line| line.nodes.without(self.config.me).is_empty());
@@ -114,8 +116,9 @@ impl Engine {
         needs
     }
 
-    /// Whether a group runs as planned, and so does every group that it needs, however indirectly.
-    /// Otherwise it waits for its dependents to stop. `seen` has a bit for each group visited.
+    /// Whether a group keeps running where it is: it runs as planned, and so does every group that
+    /// it needs, directly or indirectly. If not, the group is only waiting for its dependents to
+    /// stop. `seen` has a bit for each group already visited.
     pub(super) fn stays(&self, id: GroupId, seen: &mut u64) -> bool {
         if *seen & 1 << id.index() != 0 {
             return true;
@@ -171,7 +174,8 @@ impl Engine {
                 Phase::Blocked => !leaving,
                 _ => true,
             };
-            // A group that is left alone stops only at shutdown. Until then, only its promoted instance waits.
+            // A dependent group that is unmanaged or in maintenance stops only at shutdown. Until
+            // then, only the instance that it promotes waits for it.
             let waits = self.promotes(order.then, id) || !self.is_pinned(order.then);
             members.iter().any(|node| up(node) && (waits || (leaving && node == me)))
         };
@@ -180,7 +184,8 @@ impl Engine {
 
     /// The group runs on a node where the plan wants it. For a clone, one instance is enough.
     fn runs_as_planned(&self, id: GroupId) -> bool {
-        // The plan keeps a group that must not be touched on a node that shuts down.
+        // The plan leaves a group that is unmanaged or in maintenance on its node, even if that
+        // node is shutting down.
         let remains = |node: &NodeId| {
             self.reported(*node).is_none_or(|reported| reported.standing != Standing::Leaving)
         };

@@ -4,8 +4,9 @@
 //! begins only when the holder was switched off for certain ([`Gone::Fenced`]). Two nodes that no
 //! longer hear each other must not switch each other off. So they wait for different times.
 //!
-//! A fenced node boots again, and must not strike back while the cut lasts. So a node fences only a
-//! peer that it has met since its boot. Of any other peer it merely queries the power.
+//! A fenced node boots again, and must not fence its peer in return while the partition lasts. So a
+//! node fences only a peer that it has *met* (shared a view with) since its boot. For any other
+//! peer, it only queries the power state.
 
 use super::Engine;
 use super::outbox::Queued;
@@ -53,8 +54,8 @@ impl Engine {
         }
     }
 
-    /// Whether the peer has been in a view with this incarnation, or cannot be serving because the
-    /// groups or all current data are here.
+    /// Whether this node may fence `peer`: the two have shared a view since this node booted, or
+    /// `peer` cannot be serving because this node holds a group or has all current data.
     pub(super) fn may_power_off(&self, peer: NodeId) -> bool {
         let has_all_data =
             self.exclusive_groups().map(|id| self.has_only_copy(id)).min() == Some(true);
@@ -96,7 +97,7 @@ impl Engine {
     /// Takes the answer to a query: whether a node is off for certain.
     pub fn handle_power(&mut self, now: Now, node: NodeId, off: bool) {
         self.enter(now);
-        // A node that was met meanwhile has been switched on since.
+        // If the node has appeared since the query, it is powered on and the result is stale.
         if self.views.joined_at(node).is_zero() && self.alive(node).is_none() {
             let is_logged =
                 core::mem::replace(&mut *self.grants.absent[node.index()].doubted, true);

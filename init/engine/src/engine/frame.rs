@@ -193,7 +193,7 @@ impl Engine {
         let old = self.incarnation(sender);
         let left =
             old.is_some_and(|incarnation| incarnation.reported.standing == Standing::Leaving);
-        // Its graceful reboot took less than the deadtime.
+        // The sender rebooted gracefully within the deadtime, so its departure is not logged yet.
         if left && old.is_some_and(|old| !old.dead && old.boot != arrival.boot) {
             let evidence = self.evidence(now, sender, Gone::Left);
             self.outbox.log(Event::Dead { peer: sender, evidence });

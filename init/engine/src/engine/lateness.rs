@@ -1,4 +1,5 @@
-//! How late this node's loop ran, and how close its lease came to expiring. No decision depends on it.
+//! Measures how late this node's loop ran, and how close its lease came to expiring. No decision
+//! depends on these measurements.
 
 use super::Engine;
 use crate::limits;
@@ -11,24 +12,29 @@ pub(super) struct Lateness {
     delay: (Now, Now),
     /// Stalls shorter than warntime are not logged before this time.
     quiet_until: Now,
-    /// The smallest margins of the present window and of the one before it.
+    /// The smallest lease margin (time left of the lease) in the current and in the previous
+    /// window.
     margins: [Option<Now>; 2],
     window_ends: Now,
 }
 
 impl Engine {
-    /// Records that an input comes `overdue` after the deadline.
+    /// Updates the measurements when an input arrives, and logs a stall. `overdue` is how long
+    /// after its requested wake-up time the engine was called.
     pub(super) fn note_lateness(&mut self, now: Now, overdue: Now) {
+        // Remember the longest recent delay, for the log line about an expired lease.
         if overdue >= self.punctuality() && overdue > self.recent_delay(now) {
             self.lateness.delay = (now, overdue);
         }
         let (timing, lateness) = (&self.config.timing, &mut *self.lateness);
+        // Always log a stall of `warntime` or more. Shorter stalls are rate-limited.
         if overdue >= timing.warntime
             || (overdue >= timing.keepalive / 2 && now >= lateness.quiet_until)
         {
             lateness.quiet_until = now + limits::REJECT_LOG;
             self.outbox.log(Event::Stalled { gap: overdue });
         }
+        // Track the smallest lease margin of each window, while this node holds a group.
         if now >= lateness.window_ends {
             lateness.margins = [None, lateness.margins[0]];
             lateness.window_ends = now + limits::MARGIN_WINDOW;
@@ -41,7 +47,7 @@ impl Engine {
         }
     }
 
-    /// The longest delay of the loop that ended within the last lease.
+    /// The longest delay of the loop that ended at most one lease duration ago; zero if none did.
     pub(super) fn recent_delay(&self, now: Now) -> Now {
         let (ended, length) = self.lateness.delay;
         if now <= ended + self.config.timing.lease { length } else { Now::ZERO }

@@ -60,12 +60,14 @@ impl Lease {
         self.until = self.until.max(until);
     }
 
-    /// Whether the lease rests on a heartbeat or question that was sent after this time.
+    /// Whether a heartbeat or an arbiter query sent after `at` has renewed the lease. `lasts` is
+    /// the duration of a lease.
     pub(super) fn is_renewed_since(&self, at: Now, lasts: Now) -> bool {
         self.until > at + lasts
     }
 
-    /// Whether pings have been answered without a gap for this long, and less than this long ago.
+    /// Whether pings have been answered without a gap for at least `span`, and the last answered
+    /// ping was sent less than `span` ago.
     pub(super) fn is_answered_for(&self, now: Now, span: Now) -> bool {
         self.ping.is_some_and(|sent| sent >= self.ping_since + span && now < sent + span)
     }

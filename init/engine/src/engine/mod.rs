@@ -224,7 +224,7 @@ impl Engine {
         self.decide(now);
     }
 
-    /// Takes the news that a port receives so many frames that answers to pings may be lost.
+    /// Handles the report that a port receives so many frames that ping replies may be lost.
     pub fn handle_flood(&mut self, now: Now) {
         self.enter(now);
         self.detection.flood.report(now);
@@ -287,7 +287,7 @@ impl Engine {
         self.judge(now);
         self.urgent(now);
         self.plan_wake_up(now);
-        // The timer for that feeding may be just behind this input.
+        // Wake up at once for an extra watchdog feeding: its timer may have been about to fire.
         if self.is_extra_feeding_due(now) {
             self.schedule.deadline = now;
         }

@@ -1,4 +1,5 @@
-//! The frame in which a node that resets itself gives the cause. It is only logged: no decision depends on it.
+//! The reset notice: a frame in which a node reports why it is about to reset itself. Receivers
+//! only log it, so no decision depends on it.
 //!
 //! ```text
 //! 0x80 | cluster id, sender, its boot, cause (postcard) | MAC 16
@@ -13,9 +14,9 @@ use super::Engine;
 use crate::codec::{MAC, append};
 use crate::types::{BootId, NodeId};
 
-/// In the place of a heartbeat's version.
+/// The first byte of a notice. A heartbeat has its version number there.
 const MARK: u8 = 0x80;
-/// Bytes before the MAC. What the content leaves is zero.
+/// The number of bytes before the MAC. The content is padded with zeros.
 const SIGNED: usize = 32;
 
 impl Engine {
@@ -33,7 +34,8 @@ impl Engine {
         frame
     }
 
-    /// Decodes an authentic notice of the present boot of another node.
+    /// Decodes a notice into its sender, the sender's boot and the cause. `None` unless the notice
+    /// is authentic and comes from the current boot of another node.
     pub fn open_notice<T: DeserializeOwned>(&self, frame: &[u8]) -> Option<(NodeId, BootId, T)> {
         let (signed, mac) = frame.split_last_chunk::<MAC>()?;
         let body = signed.strip_prefix(&[MARK]).filter(|_| self.codec.is_authentic(signed, mac))?;

@@ -306,7 +306,7 @@ impl Engine {
             let holds = planned.contains(wish.node) && own.left != wish.epoch;
             (pending || wish.lasting || holds).then_some((wish.node, pending))
         });
-        // A start that was only planned does not happen while the group must not be touched.
+        // While a group is unmanaged or in maintenance, a planned start does not begin.
         let has_begun = |node: &NodeId| {
             clone || !self.is_pinned(group) || holds(node) || self.is_last_holder(*node, group)
         };

@@ -1,9 +1,9 @@
 //! A group whose lease has expired resumes, if no other node has taken it meanwhile.
 //!
-//! Its exclusive resources are released as always, and it resumes by a new tenure under the
-//! conditions of any start. Two things differ. Resources that are not exclusive keep running for a
-//! moment: the group is *suspended*. And it resumes even if operators ordered to leave it alone,
-//! because they left it running.
+//! Its exclusive resources are released as usual, and it resumes with a new tenure, under the same
+//! conditions as any start. Two things differ. Resources that are not exclusive keep running for a
+//! moment: the group is *suspended*. And it resumes even if it is unmanaged or in maintenance,
+//! because the operators left it running.
 
 use super::Engine;
 use super::desired_state::Desired;
@@ -15,7 +15,8 @@ use crate::surface::{MemberState, Phase};
 use crate::types::{GroupId, NodeId, Now};
 
 impl Engine {
-    /// Records that the lease has expired under a group that should run here.
+    /// Marks a group that should run here as interrupted by the lease's expiry. A running group is
+    /// also suspended, if the gates work and all its exclusive resources stop at once.
     pub(super) fn interrupt(&mut self, now: Now, id: GroupId) {
         let config = &self.config;
         let is_light = group::exclusive(config, &config.groups[id.index()])
@@ -26,7 +27,8 @@ impl Engine {
             .then(|| now + limits::SUSPENSION * config.timing.deadtime);
     }
 
-    /// Ends a suspension that is over or of no use. The other resources are stopped then.
+    /// Ends a group's suspension if it has timed out, or the group can no longer resume here. The
+    /// resources that kept running are then stopped.
     pub(super) fn watch_suspension(&mut self, now: Now, id: GroupId, desired: Desired) {
         let Some(until) = self.groups[id.index()].suspended_until else { return };
         let mut members = self.config.groups[id.index()].members.iter();
@@ -62,7 +64,8 @@ impl Engine {
             && Some((tenure, node)) >= group.newest_other(me).max(Some((group.claim.tenure, me)))
     }
 
-    /// The claim of this node, or of another one that is heard.
+    /// The claim of `node` on a group. For another node this is the claim that it reports, or an
+    /// empty claim if it is silent.
     pub(super) fn claim_of(&self, node: NodeId, id: GroupId) -> Claim {
         match node == self.config.me {
             true => self.groups[id.index()].claim,

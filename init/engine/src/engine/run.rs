@@ -138,8 +138,8 @@ impl Engine {
         let mut may = self.views.ballot().is_none_or(|ballot| ballot.coordinator == me);
         let guarded = self.config.groups[id.index()].guarded;
         let window = limits::MISSED * self.config.timing.keepalive;
-        // Otherwise a member that no longer hears this node may have gone on by itself or with the
-        // arbiter, whatever it reported last.
+        // A member's last report is not always enough. A member that no longer receives this node's
+        // heartbeats may have continued alone, or with the arbiter's vote.
         let trusts_reports = self.is_exclusive() && self.witness.is_none();
         for node in self.others() {
             // Another incarnation of that node wants to join. Its claims will be known soon.
@@ -391,7 +391,8 @@ impl Engine {
         let file = &self.config.groups[id.index()];
         let down = |resource: &ResourceId| self.resources[resource.index()] == Member::Idle;
         let next = file.members.iter().rev().find(|resource| !down(resource)).copied();
-        // The others count on a guarded release in time, and a driver can delay the stop of a gated resource.
+        // The other nodes rely on a guarded group being released in time. So do not wait for a
+        // resource behind a closed gate, whose stop a driver can delay.
         let hurries = file.guarded && self.groups[id.index()].yielding;
         let is_passed = |resource: &&ResourceId| {
             down(resource) || (hurries && self.stops_behind_gate(**resource))

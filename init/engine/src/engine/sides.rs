@@ -1,8 +1,8 @@
-//! When nodes do not reach each other, the right to serve goes to a side that can use it.
+//! In a network partition, prefers the side that is able to run the groups.
 //!
-//! Owns the question which groups a node could serve. A side that could serve none neither fences nor
-//! requests the witness's vote. A node that hears two sides backs the one that could serve more.
-//! No promise of safety depends on any of this: it only withholds requests and votes.
+//! Determines which groups a node could serve. A side that could serve none neither fences nor
+//! requests the witness's vote. A node that reaches two sides votes for the side that could serve
+//! more. Safety does not depend on this module: it only withholds requests and votes.
 
 use super::Engine;
 use crate::codec::Standing;
@@ -17,7 +17,7 @@ impl Engine {
         self.config.group_ids().filter(|id| !self.is_clone(*id))
     }
 
-    /// Whether a node would serve a group if its side could decide, as far as heard.
+    /// Whether `node` could serve a group if its side had quorum, judging by its last report.
     fn could_serve(&self, node: NodeId, id: GroupId) -> bool {
         self.claim_of(node, id).may_act()
             || (self.config.groups[id.index()].may_run(node)
@@ -30,7 +30,7 @@ impl Engine {
                 })
     }
 
-    /// Whether a group must not run on a node at present, as far as heard.
+    /// Whether a group is currently banned from `node`, judging by that node's last report.
     pub(super) fn is_banned_on(&self, node: NodeId, id: GroupId) -> bool {
         match node == self.config.me {
             true => self.is_barred(id),
@@ -47,7 +47,7 @@ impl Engine {
             .exclusive_groups()
             .filter(|id| side.iter().any(|node| self.could_serve(node, *id)));
         let mut all = groups.fold(0, |all, id| all | 1 << id.index());
-        // Those that need a group which these nodes lack do not count either, once they have stopped.
+        // Remove each stopped group that depends on a group which this side cannot serve.
         let has = |all: u64, id: GroupId| all & 1 << id.index() != 0;
         while let Some((id, _)) = self.dependencies().find(|(id, needed)| {
             has(all, *id)
@@ -60,7 +60,7 @@ impl Engine {
         all
     }
 
-    /// Each group with one without which it must not run.
+    /// All mandatory orders and colocations, as pairs of a group and the group that it needs.
     fn dependencies(&self) -> impl Iterator<Item = (GroupId, GroupId)> + '_ {
         let orders = self.config.orders.iter().filter(|order| order.must);
         let pairs = self.config.colocations.iter().filter(|pair| pair.affinity == Affinity::Must);
@@ -76,21 +76,27 @@ impl Engine {
     }
 
     /// Whether this node backs another one against `node`: the two do not reach each other, and the
-    /// other one's side could serve all groups of this one's side, and more.
+    /// side of that rival could serve every group that the side of `node` could, and more.
+    ///
+    /// Three nodes are involved: this node receives heartbeats from both `node` and the rival, and
+    /// must choose between them. If the result is true, this node does not vote for the views that
+    /// `node` proposes, and leaves `node` out of its own proposals.
     pub(super) fn passes_over(&self, node: NodeId) -> bool {
         let Some(reported) = self.reported(node) else {
             return false;
         };
-        let is_apart = |rival: &NodeId| {
-            self.reported(*rival).is_some_and(|theirs| {
-                matches!(theirs.standing, Standing::Ready | Standing::Member)
-                    && !(theirs.mesh.contains(node) && reported.mesh.contains(*rival))
+        let is_rival = |rival: &NodeId| {
+            self.reported(*rival).is_some_and(|rival_report| {
+                matches!(rival_report.standing, Standing::Ready | Standing::Member)
+                    && !(rival_report.mesh.contains(node) && reported.mesh.contains(*rival))
             })
         };
-        self.others().filter(|rival| *rival != node).filter(is_apart).any(|rival| {
+        self.others().filter(|rival| *rival != node).filter(is_rival).any(|rival| {
+            // Bit sets of groups: `own` for the side of `node`, `theirs` for the rival's side.
             let (own, theirs) = (self.prospects(node), self.prospects(rival));
-            // Heartbeats do not say whether a stopped group would resume, so it only breaks a tie.
-            let sure = !self.held_down();
+            // Heartbeats do not show whether a stopped group that is unmanaged or in maintenance
+            // would resume. So compare only the `sure` groups, unless those are equal.
+            let sure = !self.stopped_pinned_groups();
             let (own, theirs) = if own & sure == theirs & sure {
                 (own, theirs)
             } else {
@@ -100,8 +106,8 @@ impl Engine {
         })
     }
 
-    /// The groups that must not be touched and that no node holds, one bit each.
-    fn held_down(&self) -> u64 {
+    /// The groups that are unmanaged or in maintenance and that no node holds, one bit each.
+    fn stopped_pinned_groups(&self) -> u64 {
         let is_held =
             |id: GroupId| self.config.node_ids().any(|node| self.claim_of(node, id).may_act());
         self.exclusive_groups()
@@ -109,7 +115,9 @@ impl Engine {
             .fold(0, |all, id| all | 1 << id.index())
     }
 
-    /// The groups that clients would get from a view around this node.
+    /// The groups that the side of `node` could serve, one bit each. The side is `node` and those
+    /// of its neighbours that all reach each other. Only nodes that reach the clients can serve,
+    /// and only if the side has quorum without an arbiter.
     fn prospects(&self, node: NodeId) -> u64 {
         let mesh = self.neighbours();
         let near = |node: NodeId| mesh[node.index()];
@@ -122,7 +130,8 @@ impl Engine {
         }
     }
 
-    /// What keeps this node from taking over from missing nodes, if it could serve otherwise.
+    /// Why this node does not take over from missing nodes. `None` if nothing blocks it, if it
+    /// could serve no group anyway, or if it is still waiting for its peers after its boot.
     pub fn holdup(&self, now: Now) -> Option<Holdup> {
         let mut missing = self.others().filter(|node| self.alive(*node).is_none());
         let peer = missing.find(|node| self.gone(now, *node).is_none())?;

@@ -22,8 +22,8 @@ impl Engine {
         (orderly && self.is_heard(next) && !self.holds_up_other_group(id)).then_some(next)
     }
 
-    /// Whether a group that this one needs is to move too, and waits for this one's stop. Resources that
-    /// stayed for their last clients would delay both.
+    /// Whether group `id` needs another group that must move too, and that waits for `id` to stop.
+    /// Keeping resources up for their last clients would then delay both groups.
     fn holds_up_other_group(&self, id: GroupId) -> bool {
         let mut needed = self
             .config

@@ -16,9 +16,9 @@ pub(super) struct Watchdog {
     granted: Option<Now>,
     /// The watchdog resets this machine at most this long after the last feeding.
     latest_reset: Now,
-    /// A feeding was left out because of a release.
+    /// Feeding is suspended, because a guarded group has not been released in time.
     is_starved: bool,
-    /// Feeding fails, so it may not be armed.
+    /// Feeding fails, so the watchdog may not be armed.
     is_failing: bool,
 }
 
@@ -41,7 +41,8 @@ impl Engine {
         self.decide(now);
     }
 
-    /// Takes the report that feeding fails. This node is unguarded until the next [`Engine::handle_watchdog`].
+    /// Handles the report that the watchdog cannot be fed. This node counts as having no watchdog
+    /// until the next [`Engine::handle_watchdog`].
     pub fn handle_watchdog_failure(&mut self, now: Now) {
         self.enter(now);
         self.watchdog.is_failing = true;
@@ -57,8 +58,8 @@ impl Engine {
         self.watchdog.is_starved = !allowed;
     }
 
-    /// Whether it is time for the last feeding before a release, or for the first one after it. The
-    /// next tick may be too late for either.
+    /// Whether the watchdog must be fed now, because the next tick may be too late. This applies to
+    /// the last feeding that a pending release allows, and to the first one after that release.
     pub(super) fn is_extra_feeding_due(&self, now: Now) -> bool {
         self.last_feeding().map_or(self.watchdog.is_starved && !self.outbox.resetting, |last| {
             now + self.punctuality() >= last && now <= last

@@ -81,7 +81,7 @@ impl Connection {
     pub(super) fn confirm(&mut self) -> io::Result<()> {
         match &self.link {
             Some(Link::Stream(stream)) => stream.confirm(),
-            // After a datagram, this shows a closed port.
+            // With UDP, `connect` returns the socket's pending error, which reveals a closed port.
             _ => self.connect(),
         }
     }

@@ -87,7 +87,8 @@ impl Sender {
         }
     }
 
-    /// A line that is sent again keeps its number.
+    /// Sends the batches, and confirms their delivery. After an error, a retry uses the same
+    /// sequence numbers.
     fn send(&mut self, batches: &[Batch]) -> io::Result<()> {
         self.connection.connect()?;
         let mut numbers = self.seq..;
@@ -108,7 +109,8 @@ impl Sender {
         Ok(())
     }
 
-    /// Logs an event, which the server gets too.
+    /// Logs how many lines were lost, at most once in each `LOSS_REPORT`. The syslog server gets
+    /// this warning like any other event.
     fn report_losses(&mut self) {
         if self.reported_at.is_none_or(|at| at.elapsed() >= limits::LOSS_REPORT)
             && let lost @ 1.. = self.counts.lost.swap(0, Relaxed)

@@ -58,7 +58,7 @@ impl Pid1 {
         let hangs = !self.send_to_balancer(&ToBalancer::Setup(setup))
             && self.processes.runs(Process::Balancer);
         let cause =
-            hangs.then_some("their helper hangs, and keeps the old rules: reboot this node");
+            hangs.then_some("the balancer helper hangs, so the old rules remain: reboot this node");
         self.set_fault(Reason::Setup, "the balancers", cause);
         if !same_checks {
             self.restart(Process::Checker);

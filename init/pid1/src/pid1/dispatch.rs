@@ -177,7 +177,7 @@ impl Pid1 {
         match process {
             Process::Disk => self.handle_partition_loss(),
             Process::Files => self.handle_files_exit(),
-            // Its successor raises the fault again.
+            // The next proxy helper raises the fault again if it persists.
             Process::Proxy => _ = self.faults.remove(|fault| fault.reason == Reason::Proxy),
             Process::Bgp => self.give(Input::Speaker(Speaker::Ended)),
             Process::Reader => {

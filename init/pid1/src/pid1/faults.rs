@@ -9,7 +9,7 @@ use kodo_processes::admin::FromNode;
 
 use super::Pid1;
 
-/// Faults of one reason: more than a cluster file has services, NICs or channels.
+/// Limit on the faults with one reason. A cluster file has fewer services, NICs or channels.
 const PER_REASON: usize = 64;
 
 #[derive(Debug, Default)]
@@ -38,7 +38,7 @@ impl Faults {
         is_new && fits
     }
 
-    /// Returns whether any fault was selected.
+    /// Removes the faults for which `selected` is true. Returns whether there were any.
     pub(super) fn remove(&mut self, selected: impl Fn(&Fault) -> bool) -> bool {
         let is_changed = self.all.extract_if(.., |fault| selected(fault)).count() > 0;
         self.is_unpublished |= is_changed;

@@ -320,7 +320,7 @@ impl Pid1 {
         }
     }
 
-    /// Takes the svc helper's answer to a reload signal.
+    /// Handles the svc helper's answer to `Reload`, and warns if the service ignores the signal.
     pub(super) fn handle_reloaded(&mut self, id: ServiceId, found: Option<Readiness>) {
         if self.reload.files.service(id).reloader.handle_attempt(clock::boottime(), found)
             && let Some(setup) = self.plan.duties.service(id)
@@ -332,7 +332,7 @@ impl Pid1 {
         }
     }
 
-    /// Carries out what the reloaders want. Called in every turn.
+    /// Sends the reload signals and trial verdicts that are due. Called in every turn of the loop.
     pub(super) fn drive_reloads(&mut self, now: Duration) {
         for (id, Observed { reloader, .. }) in &mut self.reload.files.services {
             while let Some(output) = reloader.poll(now) {

@@ -29,7 +29,7 @@ pub(super) struct Observers {
     journal: Option<Option<OwnedFd>>,
     /// Whether those are still to be written.
     unstored: bool,
-    /// Whether the engine has found that the partition is not another program's.
+    /// Whether the engine has confirmed that the state partition belongs to kodo.
     owns_partition: bool,
     /// The uptime at which NTP last confirmed the clock, unless it was disputed since.
     synchronized_at: Option<Duration>,

@@ -508,8 +508,8 @@ impl Pid1 {
         self.reply_file(question.token, Ok(FileRead { hash, staged, ..question.found.clone() }));
     }
 
-    /// Logs why an update is not taken, and answers who asked. The tables of the state partition no
-    /// longer wait for it.
+    /// Logs why an update is refused, and answers the requester. The tables of the state partition
+    /// no longer wait for this update.
     fn refuse(&mut self, asked: UpdateOrigin, refused: FileRefused) {
         let answer = kodo_api::Error::from(refused.clone());
         let mut lines = answer.error.lines();

@@ -15,7 +15,7 @@ use super::{Pid1, Processes};
 /// What the svc helper knows, by the services' ids.
 #[derive(Debug, Default)]
 pub(super) struct Services {
-    /// Only of services that have had a command or a job.
+    /// Has entries only for services that have had a command or a job.
     presence: BTreeMap<u8, Presence>,
     failures: BTreeMap<u8, Option<Failure>>,
 }
@@ -48,6 +48,7 @@ impl Pid1 {
         }
     }
 
+    /// Sends the svc helper each [`Presence`] that has changed.
     pub(super) fn publish_presence(&mut self) {
         for (&id, known) in &mut self.services.presence {
             let presence = self.node.presence(ServiceId(id));
@@ -59,7 +60,8 @@ impl Pid1 {
         }
     }
 
-    /// Runs every second.
+    /// Sends the svc helper each change in why a service does not run, and begins to track the
+    /// presence of services with jobs. Called every second.
     pub(super) fn watch_services(&mut self) {
         for (id, setup) in (0..).zip(&self.plan.duties.services) {
             if setup.as_ref().is_some_and(|setup| !setup.jobs.is_empty()) {

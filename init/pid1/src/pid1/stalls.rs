@@ -1,7 +1,7 @@
 //! Explains a stall of the decision loop: what took the time?
 //!
-//! The kernel's accounting is read with the regular checks, and once more after a stall. What
-//! exceeds the usual growth belongs to the stall.
+//! The kernel's time counters are read with the regular checks, and once more after a stall. Any
+//! increase beyond the usual one is attributed to the stall.
 
 use std::time::Duration;
 
@@ -40,7 +40,7 @@ impl Stalls {
         }
     }
 
-    /// Takes the fact of a log line.
+    /// Schedules an explanation if a logged event reports that this node ran late.
     pub(super) fn notice(&mut self, fact: &Fact) {
         if matches!(fact.kind, EventKind::Stalled | EventKind::LeaseExpired)
             && let Some(late) = fact.duration.filter(|late| !late.is_zero())
@@ -61,6 +61,8 @@ impl Pid1 {
     }
 }
 
+/// The log line with the likely cause of a stall of length `late`. Each counter's increase from
+/// `before` to `after` is compared with its usual increase, from `earlier` to `before`.
 fn explanation(late: Duration, [earlier, before, _]: [Times; 3], after: Times) -> String {
     let excess = |of: fn(Times) -> Duration| {
         of(after).saturating_sub(of(before) + of(before).saturating_sub(of(earlier)))

@@ -1,7 +1,8 @@
 //! Which version each service runs: that of a trial, or else that of the active update.
 //!
-//! `plan.duties` has the versions that run. Another one takes effect only once its root is installed, and
-//! between two processes of the service. So a root, a command and a health check always belong together.
+//! `plan.duties` has the running versions. A new version takes effect only once its root is
+//! installed, and while the service has no process. So the root, the command and the health check
+//! always belong to the same version.
 
 use std::collections::BTreeMap;
 use std::mem;
@@ -23,7 +24,7 @@ use super::Pid1;
 pub(super) struct Versions {
     /// The versions of the active update that do not run, by the services' ids.
     active: BTreeMap<u8, Version>,
-    /// The versions that take their place for a trial.
+    /// The versions on trial, which take precedence over those in `active`.
     tried: BTreeMap<u8, Version>,
     /// The number of the latest trial.
     trial: u64,
@@ -34,7 +35,8 @@ pub(super) struct Versions {
 }
 
 impl Pid1 {
-    /// Takes the services of an update that has become active. `old` has the versions that run.
+    /// Adopts the service versions of a newly active update. A service whose root changes keeps its
+    /// running version, from `old`, until it restarts.
     pub(super) fn adopt_versions(&mut self, old: &Duties) {
         self.node.end_trials();
         self.versions = Versions { is_unsettled: true, ..Versions::default() };
@@ -51,6 +53,8 @@ impl Pid1 {
         self.send_versions();
     }
 
+    /// Begins the trial of `versions` with the number `trial`, or reports to the files helper why
+    /// it cannot begin.
     pub(super) fn try_versions(&mut self, trial: u64, versions: &[Version]) {
         let services = Vec::from_iter(versions.iter().filter_map(|version| {
             Some((version.id, version.config.as_ref()?, self.restarts_for(version)))
@@ -61,7 +65,7 @@ impl Pid1 {
             Install::Missing | Install::Failed => Err(Untried::NotRunning),
         };
         if let Err(untried) = begun {
-            let unmanaged = "it would restart, but is unmanaged or in maintenance";
+            let unmanaged = "the service must restart, but is unmanaged or in maintenance";
             return self.send_verdict(
                 trial,
                 match untried {
@@ -131,7 +135,8 @@ impl Pid1 {
         !self.versions.active.is_empty() || self.node.is_deploying()
     }
 
-    /// Gives a service the version that is due. Unless its root stays, it must have no process.
+    /// Switches a service to the version that it should run. If that changes its root, the service
+    /// must have no process.
     pub(super) fn switch_version(&mut self, id: ServiceId) {
         self.take_verdict();
         let Some(due) = self.due_version(id) else { return self.use_new_settings(id) };
@@ -157,8 +162,8 @@ impl Pid1 {
             .is_none_or(|path| !path.contains('@'))
     }
 
-    /// While files are missing, a service whose root is the image's starts with older files, but not with an
-    /// older password.
+    /// Applies a service's new settings before the update is installed, if its root comes from the
+    /// image. The service may then start with outdated files, but not with an outdated password.
     fn use_new_settings(&mut self, id: ServiceId) {
         if let Some(mut version) =
             self.versions.active.get(&id.0).filter(|_| self.is_in_image(id)).cloned()
@@ -180,11 +185,14 @@ impl Pid1 {
         }
     }
 
-    /// Without a verdict, the operator's command times out, and the trial is undone.
+    /// Sends a trial's verdict to the files helper. If the message is lost, the operator's command
+    /// times out, and the trial is undone.
     pub(super) fn send_verdict(&self, trial: u64, verdict: Verdict) {
         self.processes.try_send(Process::Files, &ToFiles::Verdict(trial, verdict));
     }
 
+    /// Forwards the result of a finished trial. A service's failure goes to the svc helper first,
+    /// which adds the service's last output.
     fn take_verdict(&mut self) {
         let trial = self.versions.trial;
         let (id, why) = match self.node.poll_trial() {
@@ -211,11 +219,14 @@ impl Pid1 {
         self.end_trials();
     }
 
+    /// The version to switch to: the one on trial, or else the active update's once it is
+    /// installed.
     fn due_version(&self, id: ServiceId) -> Option<&Version> {
         let is_installed = self.reload.active.applied.install == Install::Done;
         self.versions.tried.get(&id.0).or(self.versions.active.get(&id.0).filter(|_| is_installed))
     }
 
+    /// Whether switching to `version` needs a restart, because it has another root directory.
     fn restarts_for(&self, version: &Version) -> bool {
         self.plan.duties.service(version.id).and_then(ServiceSetup::directory)
             != version.setup.directory()

@@ -23,7 +23,8 @@ const NOT_READY: &str = "this node has not set up its volumes yet";
 pub(super) struct Volumes {
     /// The number of the newest question that the node knows, by [`VolumeId`].
     questions: [u32; VOLUMES],
-    /// Whether no path brings heartbeats of the node with the other copy, nor does the witness vote for it.
+    /// For each volume, whether the node with the other replica is silent: none of its heartbeats
+    /// arrive, and the witness does not vote for it.
     silent: [bool; VOLUMES],
     /// The address through which the replication is routed, while it uses the LAN.
     detours: [Option<IpAddr>; VOLUMES],

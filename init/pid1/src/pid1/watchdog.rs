@@ -30,7 +30,7 @@ const RECOVERY: Duration = Duration::from_secs(3);
 #[derive(Debug)]
 pub(super) struct Watchdog {
     found: FoundWatchdog,
-    /// `None` if the feeder process has it, because its driver may block.
+    /// `None` if the feeder process owns the device, because the driver may block.
     device: Option<kodo_sys::watchdog::Watchdog>,
     feedings: Feedings,
     is_armed: bool,
@@ -65,7 +65,7 @@ impl Feedings {
 }
 
 impl Pid1 {
-    /// Takes the open watchdog, or the channel to its feeder.
+    /// Starts to use a watchdog. `descriptor` is the open device, or the channel to the feeder.
     pub(super) fn watchdog_found(&mut self, found: FoundWatchdog, descriptor: OwnedFd) {
         if found.caused_last_reset {
             let text = format!("the watchdog {} caused the last reset", found.name);
@@ -107,7 +107,7 @@ impl Pid1 {
             (self.hear(Process::Feeder), &mut self.watchdog)
         {
             watchdog.feedings.record(clock::boottime(), result);
-            // Now, because the next feeding may begin before this turn ends.
+            // Check at once, because the next feeding may begin before this turn ends.
             self.watch_watchdog(clock::boottime());
         }
     }
@@ -132,7 +132,8 @@ impl Pid1 {
         self.give(Input::Watchdog { granted, name: &name, is_armed });
     }
 
-    /// Gives a restart its time. The driver of a BMC does that by itself.
+    /// Sets the timeout to `RESTART` seconds before a reboot, and feeds the watchdog. The driver of
+    /// a BMC extends its timeout by itself.
     pub(super) fn extend_watchdog(&mut self) {
         if let Some(Watchdog { device: Some(device), .. }) = &self.watchdog {
             // If the driver refuses, the restart only ends earlier.

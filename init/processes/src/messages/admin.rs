@@ -271,7 +271,7 @@ pub struct FileRead {
     pub hash: u64,
     /// Differences from the running file, one per line; at most [`FILE_TEXT`] bytes.
     pub changes: Vec<String>,
-    /// All of them, for programs.
+    /// All differences, in a structured form for programs.
     pub settings: Option<Vec<kodo_api::Change>>,
     /// Whether the file is staged now.
     pub staged: bool,

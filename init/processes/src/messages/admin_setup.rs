@@ -55,7 +55,7 @@ pub struct AdminConfig {
 pub struct Others {
     /// Names and LAN addresses.
     pub nodes: Vec<(Name, Vec<IpAddr>)>,
-    /// One token for each accepted cluster key. Only nodes before 0.5.0 get the first.
+    /// One token for each accepted cluster key. The first is sent, but only to nodes before 0.5.0.
     pub tokens: Vec<kodo_settings::Secret>,
     /// The keys that seal reports and sign requests. They do not reveal a cluster key.
     pub keys: Vec<Key>,

@@ -35,7 +35,7 @@ pub enum FromDisk {
     },
     /// Follows `Found`. The events on the partition are attached, if it has any.
     Journal,
-    /// The partition had that record.
+    /// The partition records that the last shutdown was graceful.
     CleanShutdown,
     Gone,
     Trouble(String),

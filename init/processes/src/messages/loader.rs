@@ -29,7 +29,7 @@ pub struct Boot {
     /// The longest time from the last feeding to the reset that other nodes count on.
     pub watchdog: Duration,
     pub softdog: bool,
-    /// The cluster file's words for the kernel's command line.
+    /// The kernel parameters that the cluster file sets.
     pub kernel_parameters: Vec<String>,
     /// The UDP ports whose datagrams are read from packet sockets.
     pub udp_ports: Vec<u16>,

@@ -133,9 +133,9 @@ pub enum FromNet {
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Part {
-    /// By its index.
+    /// The NIC with this interface index.
     Nic(u32),
-    /// By its name.
+    /// The port with this name.
     Port(String),
     /// The link settings of the NIC with this name.
     Link(String),

@@ -80,7 +80,7 @@ impl Duties {
         self.fences.iter().any(|node| !node.devices.is_empty())
     }
 
-    /// The same with its health check.
+    /// The settings and the health check of a service. `None` if this node has none for it.
     pub fn version(&self, id: ServiceId) -> Option<Version> {
         let probe = self.probe.services.get(usize::from(id.0))?.clone()?;
         Some(Version { id, setup: self.service(id)?.clone(), probe, config: None })

@@ -27,7 +27,7 @@ pub struct CaptureTask {
     pub links: Vec<(String, u32)>,
     /// Its packets are left out.
     pub api_port: u16,
-    /// So are the packets to these addresses, because boot files contain the cluster key.
+    /// Packets to these addresses are not captured, because boot files contain the cluster key.
     pub boot_range: Option<std::ops::RangeInclusive<std::net::Ipv4Addr>>,
 }
 

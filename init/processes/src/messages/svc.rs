@@ -10,14 +10,14 @@ use crate::Process;
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ToSvc {
-    /// Attached as memory are all services by their ids, `None` for one that was removed, and their port restrictions.
-    /// Sent again when the
-    /// cluster file changes. Running services continue, and use the new settings from their next start on.
+    /// The services' settings and the port restrictions are attached, as memory. The settings are
+    /// indexed by id, with `None` for a removed service. Sent again when the cluster file changes.
+    /// Running services continue, and use the new settings from their next start on.
     Setup,
     /// A channel for an operator's command is attached, which takes [`RunOrder`]s and answers with
     /// [`RunEvent`]s. Closing it ends the command. Answered by `RunEnded`.
     Run(ServiceId),
-    /// How far a service with commands or jobs is on this node.
+    /// Whether commands and jobs may run in this service's root on this node.
     Presence(ServiceId, Presence),
     /// Why a service does not run, or `None`. Answered by a `Fault` that also has its last output.
     Explain(ServiceId, Option<String>),
@@ -32,8 +32,8 @@ pub enum ToSvc {
     Probe(Token, ServiceId),
     /// Find out whether a service is busy or has failed. Answered by `Examined`.
     Examine(ServiceId, Symptom),
-    /// Send a service its reload signal, if its main process is at least so ready for it. Answered by
-    /// `Reloaded`.
+    /// Send a service its reload signal, if its main process has at least this [`Readiness`].
+    /// Answered by `Reloaded`.
     Reload(ServiceId, Readiness),
     /// PID 1's end of the channel to this process is attached. Services' output goes there from now on.
     Observer(Process),
@@ -135,7 +135,7 @@ pub struct RootSetup {
     pub directory: String,
     /// Paths in it that the service may write to.
     pub writable: Vec<String>,
-    /// Bytes of each of them, unless that is the default.
+    /// The size limit of each writable path in bytes; `None` for the default.
     pub writable_size: Option<u64>,
     /// Environment variables as `NAME=value`, in addition to those of every service.
     pub environment: Vec<kodo_settings::Secret>,
@@ -171,7 +171,7 @@ pub enum FromSvc {
     /// The last distinct lines of all services, for the reason of a rollback. Precedes `Exited`.
     LastOutput(Vec<String>),
     Log(Class, String),
-    /// A fault with this reason and subject has this cause, or with `None` has ended.
+    /// Raises a fault: its reason, subject and cause. A cause of `None` clears the fault.
     Fault(kodo_api::Reason, String, Option<String>),
     /// The days left of the first certificate among a service's files to expire, if they are few.
     Certificate(ServiceId, Option<i64>),

@@ -54,9 +54,10 @@ pub struct VolumeSetup {
     pub store: StoreSetup,
     /// Time for a mount, with the check of the file system.
     pub start_timeout: Duration,
-    /// Directories with synchronous writes, relative to its top.
+    /// Directories with synchronous writes, relative to the volume's root.
     pub durable: Vec<String>,
-    /// The services' persistent directories, likewise, with their users and groups.
+    /// The services' persistent directories, relative to the volume's root, with user and group
+    /// ids.
     pub owners: Vec<(String, (u32, u32))>,
 }
 

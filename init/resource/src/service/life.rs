@@ -91,7 +91,8 @@ enum Goal {
     Restart,
 }
 
-/// Whether an operator's command needs the service's group to stay, although the service may not start.
+/// Whether an operator's command may be repairing the service. If so, the group must stay on this
+/// node even if the service fails to start.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Attendance {
     Nobody,

@@ -112,7 +112,7 @@ pub enum Event {
         service: ServiceIndex,
         /// The failure.
         why: FailedWhy,
-        /// This is the answer to a start.
+        /// Whether the service was starting, so that this event is the result of the start.
         was_starting: bool,
     },
     /// It is ready again after `Failed` or `Parked`.

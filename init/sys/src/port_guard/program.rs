@@ -28,10 +28,10 @@ const HEAD: i32 = 96;
 
 impl Entry {
     pub(super) const BYTES: u32 = 32;
-    /// In the place of a cgroup's id.
+    /// The cgroup id of an entry that applies to all cgroups.
     pub(super) const EVERYONE: u64 = 0;
 
-    /// Without a network, it matches every address.
+    /// Encodes a key. If `network` is `None`, the key matches every address.
     pub(super) fn new(
         cgroup: u64,
         list: List,
@@ -85,6 +85,8 @@ pub(super) fn all(map: i32) -> impl Iterator<Item = (u32, Vec<Instruction>)> {
     })
 }
 
+/// Builds the program for one hook. It refuses a call that `list` restricts for everyone, unless
+/// the caller's cgroup has a grant for it.
 fn program(map: i32, list: List, is_ipv6: bool) -> Vec<Instruction> {
     let mut code = Code::default();
     let [granted, allow, refuse] = [(); 3].map(|()| code.label());
@@ -121,7 +123,8 @@ fn program(map: i32, list: List, is_ipv6: bool) -> Vec<Instruction> {
 
     code.place(refuse);
     if list == List::Bind {
-        // As where the other service runs. `nginx -t` binds its ports, and ignores only this error.
+        // Fail as if the port's owner had bound it already. `nginx -t` binds its ports, and ignores
+        // only this error.
         code.set(R1, -libc::EADDRINUSE);
         code.call(Function::SetError);
     }
@@ -129,7 +132,8 @@ fn program(map: i32, list: List, is_ipv6: bool) -> Vec<Instruction> {
     code.finish()
 }
 
-/// Writes a key with only the caller's address.
+/// Emits code that builds a key on the stack, with the address that the system call was given. The
+/// cgroup, list, socket type and port are zero.
 fn begin_key(code: &mut Code, is_ipv6: bool) {
     code.store_value(Size::Word, R10, KEY, HEAD + 128);
     for at in [CGROUP, CGROUP + 8, CGROUP + 16] {
@@ -150,7 +154,8 @@ fn copy_field(code: &mut Code, field: i16, size: Size, place: i16) {
     code.store(size, R10, place, R1);
 }
 
-/// Fails for a socket that is bound to an interface already.
+/// Emits code that binds the socket to the loopback interface. That fails if the socket is bound to
+/// an interface already.
 fn bind_to_loopback(code: &mut Code) {
     code.store_value(Size::Word, R10, OPTION, LOOPBACK);
     code.copy(R1, R6);

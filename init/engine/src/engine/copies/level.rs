@@ -32,7 +32,7 @@ pub(super) struct Level {
     /// The group ran here while the partner was dead, and the partner has not been heard since. So
     /// this node has renewed no lease under which the partner could have gone ahead.
     served_apart: bool,
-    /// Since when it asks to run degraded.
+    /// Since when the replica has been requesting permission to run degraded.
     asked_at: Option<Now>,
     /// The partner's present incarnation may have heard, as a member, that this node is level.
     pub(super) is_promised: bool,
@@ -41,11 +41,12 @@ pub(super) struct Level {
     /// The witness's incarnation and its stamp of the partner's newest vote, from when the replica
     /// here was known to be current. `None` once either has changed.
     witnessed: Option<(u64, u64)>,
-    /// The witness's vote for this node keeps the partner from a vote until then.
+    /// Until this time, the witness's vote for this node prevents a vote for the partner.
     voted_until: Now,
 }
 
 impl Level {
+    /// Updates the history with a new status of the local replica.
     pub(super) fn hear_copy(&mut self, now: Now, copy: CopyStatus) {
         self.asked_at = copy.asks.then(|| self.asked_at.unwrap_or(now));
         match copy.state {
@@ -85,7 +86,8 @@ impl Engine {
         nodes.filter(move |node| self.config.groups[id.index()].may_run(*node)).zip(RELAYS_LEVEL)
     }
 
-    /// The bits by which this node passes the other nodes' last reports on.
+    /// The [`RELAYS_LEVEL`] bits for this node's heartbeat: one for each other node with a replica
+    /// whose last report was "level".
     pub(super) fn relayed(&self, id: GroupId) -> i16 {
         self.replicas(id)
             .filter(|(node, _)| self.has_reported(*node, id, LEVEL))
@@ -102,7 +104,8 @@ impl Engine {
         level.served_apart = is_apart && (serves || level.served_apart);
     }
 
-    /// Whether only the arbiter's part of the proof may be missing.
+    /// Whether the local replica meets all conditions of this module's proof, except perhaps the
+    /// one that the arbiter must confirm.
     pub(super) fn is_hopeful(&self, id: GroupId) -> bool {
         let copies = &self.groups[id.index()].copies;
         copies.level.was_synced
@@ -119,7 +122,8 @@ impl Engine {
         self.groups[id.index()].copies.level.served_apart && self.alive(partner).is_none()
     }
 
-    /// Whether the proof holds.
+    /// Whether the partner's replica is proven not to be ahead of the local replica. The module's
+    /// documentation has the conditions.
     pub(super) fn is_unrivalled(&self, id: GroupId) -> bool {
         let partner = self.replicas(id).find(|(node, _)| *node != self.config.me);
         let Some((partner, bit)) = partner.filter(|_| self.is_hopeful(id)) else { return false };
@@ -142,7 +146,8 @@ impl Engine {
         }
     }
 
-    /// Whether this node may break its promise to stay level, because its withdrawal was seen.
+    /// Whether the withdrawal of this node's "level" report has been acknowledged. Only then may
+    /// the local replica run degraded.
     pub(super) fn is_withdrawal_seen(&self, id: GroupId) -> bool {
         let level = &self.groups[id.index()].copies.level;
         let Some(asked) = level.asked_at else { return false };
@@ -156,7 +161,8 @@ impl Engine {
         }
     }
 
-    /// Whether a node's replica is current, or an arbiter could still prove that. True without data.
+    /// Whether a node's replica is current, or an arbiter could still prove that. Always true for a
+    /// group without data.
     pub(in crate::engine) fn may_have_current_copy(&self, node: NodeId, id: GroupId) -> bool {
         if self.data(id).is_none() {
             return true;

@@ -1,4 +1,5 @@
-//! When one service gets its reload signal, and whether it works with new files. No I/O, and no clock.
+//! Decides when a service gets its reload signal, and whether it works with new files. Does no I/O,
+//! and reads no clock.
 //!
 //! HAProxy's master discards the signal until its start or its previous reload has ended, and early in
 //! its start the signal even ends it. So a signal waits until the process is ready. A health check
@@ -21,15 +22,17 @@ const START: Duration = Duration::from_secs(10);
 const RETRY: Duration = Duration::from_millis(50);
 /// Time after the signal in which a service may still run with its former files.
 const RELOADING: Duration = Duration::from_secs(3);
-/// Successful checks after that time that accept new files.
+/// How many health checks must pass after `RELOADING` before new files are accepted.
 const SUCCESSES: u8 = 2;
 /// Time for a result to arrive, beyond the period of the health check.
 const SLACK: Duration = Duration::from_secs(2);
 
 #[derive(Debug, PartialEq, Eq)]
 pub(super) enum Output {
-    /// Signal the process if it is at least so ready. Answer with [`Reloader::handle_attempt`].
+    /// Signal the process if it has at least this [`Readiness`]. Answer with
+    /// [`Reloader::handle_attempt`].
     Signal(Readiness),
+    /// Send the files helper this verdict on the trial with this number.
     Verdict(u64, Verdict),
 }
 
@@ -43,9 +46,9 @@ pub(super) struct Reloader {
     loaded_at: Duration,
     /// Until then, a process without a handler is about to install one.
     expects_handler_until: Duration,
-    /// It was started, and has not passed a health check since.
+    /// The service was started, and has not passed a health check since.
     is_starting: bool,
-    /// It was signalled in that time, and may have missed that.
+    /// The service was signalled while it was starting, and may have missed the signal.
     is_stale: bool,
     check_began_at: Duration,
     trial: Option<Trial>,
@@ -74,8 +77,8 @@ struct Trial {
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
-    /// The service must prove healthy first, or a failure would say nothing, and a repair would be
-    /// rolled back.
+    /// The service must first pass a check with its old files. Otherwise a failure could not be
+    /// blamed on the new files, and files that repair the service would be rolled back.
     OldFiles,
     Installing,
     NewFiles {
@@ -89,7 +92,7 @@ impl Reloader {
         self.expects_handler_until = now + START;
     }
 
-    /// The next process reads the files by itself.
+    /// Cancels any pending signal, because the next process reads the files when it starts.
     pub(super) fn handle_stop(&mut self) {
         self.wanted_since = None;
         self.is_stale = false;
@@ -101,13 +104,14 @@ impl Reloader {
         self.end_trial(Verdict::Exited(exit));
     }
 
-    /// Its files have changed, or an operator wants a reload.
+    /// Requests a reload signal, because the files have changed or an operator wants a reload.
     pub(super) fn handle_request(&mut self, now: Duration) {
         self.wanted_since.get_or_insert(now);
     }
 
-    /// Takes how ready the process was, or `None` if there was nothing to signal. Returns whether the
-    /// service has ignored the signal for good.
+    /// Handles the result of an [`Output::Signal`], and schedules a retry if the process was not
+    /// ready. `found` is its readiness, or `None` if there was nothing to signal. Returns true if
+    /// the service ignores the signal and no retry follows.
     pub(super) fn handle_attempt(&mut self, now: Duration, found: Option<Readiness>) -> bool {
         let Some(Attempt { needs, wanted_since: Some(since) }) = self.attempt.take() else {
             return false;
@@ -130,7 +134,7 @@ impl Reloader {
         is_ignored
     }
 
-    /// The svc helper has not taken an [`Output::Signal`].
+    /// Schedules a retry of an [`Output::Signal`] that could not be sent to the svc helper.
     pub(super) fn handle_unsent(&mut self, now: Duration) {
         self.wanted_since = self.attempt.take().and_then(|attempt| attempt.wanted_since);
         self.retry_at = now + RETRY;
@@ -163,6 +167,8 @@ impl Reloader {
         self.check_began_at = now;
     }
 
+    /// Handles the result of a health check: repeats a signal that a starting service may have
+    /// missed, and advances the trial.
     pub(super) fn handle_check(&mut self, now: Duration, result: Result<Routes, ProbeError>) {
         if result.is_ok() {
             self.is_starting = false;
