@@ -36,6 +36,8 @@ pub struct Config {
     pub bind_timeout: Now,
     /// Whether this node has BGP peers.
     pub has_peers: bool,
+    /// The port at which the clients of routed VIPs arrive, if they use one network for all nodes.
+    pub uplink: Option<Port>,
     /// Whether [`crate::io::Drill`] is allowed.
     pub drills: bool,
     /// One bit for each group that has the VIP of a balancer.

@@ -12,7 +12,7 @@
 //! - With balancers or tracked forwarding, the VIP counts as stopped only when the other nodes have its newest connections.
 //! - If the group returns meanwhile, its services are not stopped at all.
 //!
-//! None of this applies to routed VIPs, to guarded groups, or to services that learn of their promotion: two of
+//! None of this applies across a router, to guarded groups, or to services that learn of their promotion: two of
 //! them must never run at once. Nor does it apply with NAT, or if a service has a balancer's port: the
 //! gate tells a balancer's connections by the absence of any socket. The engine decides who holds a
 //! group. The hardware addresses of other nodes come from their heartbeats.
@@ -295,10 +295,15 @@ impl Node {
         self.neighbours[node.index()][usize::from(port.0)] = Some(mac);
     }
 
-    /// The hardware address of a node on the port of a VIP.
+    /// The hardware address of a node on the port at which a VIP's clients arrive. `None` if the node is
+    /// behind a router, or if the clients arrive at several nodes or ports.
     fn address_of(&self, node: NodeId, vip: VipIndex) -> Option<[u8; 6]> {
-        let port = self.config.heard_on[usize::from(self.config.netstack.vips.get(vip)?.port.0)];
-        self.neighbours[node.index()][usize::from(port.0)].filter(|_| !self.is_routed(vip))
+        let port = match self.is_routed(vip) {
+            true => self.config.uplink.filter(|_| !self.is_anycast(vip))?,
+            false => self.port_of(vip)?,
+        };
+        let port = self.config.heard_on[usize::from(port.0)];
+        self.neighbours[node.index()][usize::from(port.0)]
     }
 
     /// Whether two nodes may run the group for a moment.
@@ -308,7 +313,7 @@ impl Node {
         let single = |member: &ResourceId| match self.target(*member) {
             Target::Role(service) => self.supervisor.is_told(ServiceIndex(service.0)),
             Target::Volume(_) => true,
-            Target::Vip(index) => self.is_routed(index),
+            Target::Vip(index) => self.is_anycast(index),
             Target::Service(_) => false,
         };
         !shares_port && !group.guarded && !group.members.iter().any(single)

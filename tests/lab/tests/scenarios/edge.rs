@@ -205,8 +205,7 @@ fn loaded_gateway_is_updated_from_the_previous_release_and_back() {
         return kodo_tests_skip::skip("this clone lacks the commit of the previous release");
     }
     let peer = "[[node]]\nbgp = [{ peer = \"192.168.0.254\", asn = 65000 }]";
-    let text =
-        || text().replace("requires_services = false", "").replace("[[node]]", peer) + ROUTED;
+    let text = || text().replace("[[node]]", peer) + ROUTED;
     let old_image = |cluster| Some(released(PREVIOUS, cluster).with_file_name("kodo.img"));
     let Some(office) = Office::start(text, old_image) else { return };
     let Office { story, outside, inside, authority, .. } = &office;
@@ -214,13 +213,14 @@ fn loaded_gateway_is_updated_from_the_previous_release_and_back() {
     router.start(&story.lab, "");
     let (old, new) =
         (old_image(cluster(&text())).expect("an image"), disk(cluster(&text()), "edge-routed"));
+    let newer = disk(cluster(&text()), "edge-routed-again");
     office.serves();
 
     let address = |text: &str| text.parse().expect("an address");
     let mut translated = Echo::open(outside, address("192.168.0.33:2222"), 20);
     translated.extend(Echo::open(inside, address("192.168.0.50:7"), 20));
     let routed = Requests::start(&router.host, address("203.0.113.80:8080"), 10);
-    for image in [&new, &old] {
+    for image in [&new, &newer, &old] {
         let start = Instant::now();
         let (finished, has_finished) = mpsc::channel::<()>();
         let connections = &mut translated;
@@ -253,6 +253,8 @@ fn loaded_gateway_is_updated_from_the_previous_release_and_back() {
             "{printed}requests to the routed VIP, good and failed: {:?}",
             routed.counts(start)
         );
+        // The previous release ends the requests that are in progress when a routed VIP moves.
+        assert!(*image != newer || routed.counts(start).1 == 0, "requests failed");
     }
     office.story.measured();
 }

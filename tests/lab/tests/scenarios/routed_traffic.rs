@@ -201,11 +201,14 @@ fn proxy_keeps_its_route_through_moves_changes_and_the_loss_of_its_servers() {
         .host
         .start(Command::new("ip").args(["-4", "monitor", "route"]).stdout(Stdio::piped()));
     let (before, mut open) = (story.now(), Vec::new());
-    for node in ["node2", "node1"].repeat(10) {
-        open.extend(Echo::open(client, vip(8), 4));
+    for (node, address) in [("node2", "192.168.0.19"), ("node1", "192.168.0.18")].repeat(10) {
+        open = Echo::open(client, vip(8), 4);
         assert_eq!(story.kodo(&["move", "--once", GROUP, node]).code, 0);
-        story.waits("the end of the old sessions", SOON, |_| (site.sessions() == 0).then_some(()));
+        assert_eq!(Echo::working(&mut open), 4, "the move has ended connections");
+        story.waits("one route", SOON, |_| (router.announcers() == [address]).then_some(()));
     }
+    story.waits("the end of the old sessions", SOON, |_| (site.sessions() == 0).then_some(()));
+    drop(open);
     let is_bfd = |data: &&[u8]| {
         data[12..14] == [8, 0] && data[23] == 17 && data[36..38] == 4784_u16.to_be_bytes()
     };

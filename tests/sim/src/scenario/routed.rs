@@ -42,7 +42,7 @@ pub(super) fn waited_at_most(plan: &Plan, facts: &Facts, bound: Duration) -> Jud
     expect(outage <= bound, || format!("the client waited {outage:?}, and may wait {bound:?}"))
 }
 
-/// Operators move the group around. The router always has a route, and old nodes keep nothing.
+/// Operators move the group around. The router always has a route, no client waits, and old nodes keep nothing.
 pub(super) const ROUTED_MOVES: Scenario = Scenario {
     name: "routed-moves",
     make: |draft| {
@@ -54,14 +54,14 @@ pub(super) const ROUTED_MOVES: Scenario = Scenario {
     },
     judge: |plan, facts, _| {
         is_always_routed(plan, facts)?;
-        waited_at_most(plan, facts, router_delay(plan) + ms(800))?;
+        waited_at_most(plan, facts, Duration::ZERO)?;
         expect(facts.moves(0) == 4, || format!("{} moves", facts.moves(0)))?;
         facts.of(0).filter_map(|tenure| Some((tenure.machine, tenure.until?))).try_for_each(
             |(machine, left)| {
                 let is_reset = facts
                     .disconnected
                     .iter()
-                    .any(|(at, on)| *on == machine && (left..left + secs(2)).contains(at));
+                    .any(|(at, on)| *on == machine && (left..left + secs(4)).contains(at));
                 expect(is_reset, || {
                     format!("node{} kept its connections after {left:?}", machine + 1)
                 })?;

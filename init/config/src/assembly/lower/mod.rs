@@ -80,6 +80,7 @@ impl Cluster {
             bind_timeout: self.bind_timeout(),
             act_timeout: self.act_timeout(),
             has_peers: self.speaker(&self.nodes[position]).is_some(),
+            uplink: self.uplink(position),
             drills: self.drills,
             balanced: self.groups_with(|_| true) | self.gateway().map_or(0, |at| 1 << at),
             port_shared: self.groups_with(|balancer| self.listener_on_port_of(balancer).is_some())

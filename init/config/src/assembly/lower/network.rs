@@ -60,6 +60,19 @@ impl Cluster {
         }
     }
 
+    /// The port of a node on the network through which all nodes reach all their BGP peers, if there is
+    /// such a network.
+    pub(super) fn uplink(&self, me: usize) -> Option<Port> {
+        let node = &self.nodes[me];
+        self.speaker(node)?;
+        let peers = self.bgp.iter().flat_map(|speaker| &speaker.peers);
+        let at = node
+            .nics
+            .iter()
+            .position(|nic| peers.clone().all(|peer| nic.is_on_link(peer.local)))?;
+        Some(Port(id(at)))
+    }
+
     /// For each port of a node, the port on the same NIC or bond whose heartbeats stand for it.
     pub(super) fn heard_on(&self, me: usize) -> impl Iterator<Item = Port> {
         let mut lans = 0..;
