@@ -164,3 +164,30 @@ impl Secrets {
         files.try_for_each(|(from, to)| replace(&to, &read_required(&from)?, SECRET_MODE))
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn old_key_and_old_authority_are_trusted_only_at_first() {
+        let home = tempfile::tempdir().unwrap();
+        let file = home.path().join("cluster.toml");
+        let text = include_str!("../../../../image/examples/web.toml");
+        let cluster = Cluster::parse("", text, &|_, _| Err(String::new())).unwrap();
+        let certificates = Certificates::of(&cluster, &file).unwrap();
+        certificates.create().unwrap();
+        let named = Named { key: file.with_file_name("cluster.key"), witness: None };
+        let old = [
+            (certificates.authority(), read_required(&certificates.authority()).unwrap()),
+            (named.key.clone(), kodo_config::secrets::hex(&cluster.keys[0].0)),
+        ];
+        let secrets = Secrets::create(&file, &cluster, Some(&certificates)).unwrap();
+        for (step, is_trusted) in [(Step::AddKey, true), (Step::Install, false)] {
+            secrets.write(step, &named, Some(&certificates)).unwrap();
+            for (path, secret) in &old {
+                assert_eq!(read_required(path).unwrap().contains(secret), is_trusted, "{path:?}");
+            }
+        }
+    }
+}

@@ -120,7 +120,7 @@ fn capture_has_the_chosen_ports_in_both_directions_and_never_the_api() {
         kodo_sys::packet::PacketSocket::open(index, kodo_sys::filter::Traffic::Arp)?.send(&tagged)
     })
     .unwrap();
-    let fields = "-Y tcp||vlan -T fields -E separator=, -e frame.interface_name -e frame.packet_flags_direction -e tcp.flags.syn -e vlan.id";
+    let fields = "-Y tcp||udp||vlan -T fields -E separator=, -e frame.interface_name -e frame.packet_flags_direction -e tcp.flags.syn -e vlan.id";
     let packets = tshark(&node, &stream, fields)
         .replace("0x0000000", "")
         .replace("True", "1")
