@@ -100,6 +100,7 @@ scenarios! {
     spare_has_room "spare-has-room" 5,
     apart "apart" 8,
     together_in_order "together-in-order" 8,
+    chain_moves "chain-moves" 8,
     failback_delayed "failback-delayed" 4,
     maintenance "maintenance" 5,
     unmanaged "unmanaged" 5,

@@ -149,6 +149,7 @@ static ALL: &[Scenario] = &[
     policy::SPARE_HAS_ROOM,
     policy::APART,
     policy::TOGETHER_IN_ORDER,
+    policy::CHAIN_MOVES,
     policy::FAILBACK_DELAYED,
     operators::MAINTENANCE,
     operators::UNMANAGED,

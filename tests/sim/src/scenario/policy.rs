@@ -3,7 +3,7 @@
 //! The tenures show whether the rules were kept, whatever the nodes report.
 
 use crate::facts::Facts;
-use crate::plan::{Fault, GroupPlan, Plan, Policy, Rule};
+use crate::plan::{Fault, GroupPlan, Plan, Policy, Rule, Wish};
 use crate::rng::Rng;
 
 use super::draft::{Draft, ms, secs};
@@ -155,6 +155,26 @@ pub(super) const TOGETHER_IN_ORDER: Scenario = Scenario {
         let end = facts.converged.unwrap_or(plan.healed);
         let holders = (facts.holder(0, end), facts.holder(1, end));
         expect(holders.0 == holders.1, || format!("they should be together: {holders:?}"))
+    },
+};
+
+/// Each of three groups needs the one before it. Only the first is moved, so the others must stop for it.
+pub(super) const CHAIN_MOVES: Scenario = Scenario {
+    name: "chain-moves",
+    make: |draft| {
+        draft.cluster(3, Policy::Quorum);
+        let file = &mut draft.plan.cluster;
+        file.groups = vec![GroupPlan { prefer: vec![0, 1, 2], ..GroupPlan::default() }; 3];
+        file.rules =
+            [0, 1].map(|first| Rule::After { first, then: first + 1, must: true }).to_vec();
+        let at = draft.moment() + secs(4);
+        draft.ask(at, 0, Wish::Move(1));
+        draft.plan.healed = at + secs(8);
+    },
+    judge: |plan, facts, _| {
+        rules_held(plan, facts)?;
+        let holders = [0, 1, 2].map(|group| facts.holder(group, plan.healed));
+        expect(holders == [1, 0, 0].map(Some), || format!("the groups are at {holders:?}"))
     },
 };
 
