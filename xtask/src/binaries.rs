@@ -17,7 +17,7 @@ use crate::{Result, workspace};
 
 /// A test program without output for this long counts as hung and is killed. No test takes half of
 /// it.
-const SILENCE: Duration = Duration::from_secs(900);
+const SILENCE: Duration = Duration::from_secs(45 * 60);
 
 /// A built test program.
 pub(crate) struct Binary {

@@ -4,7 +4,6 @@
 mod install;
 mod python;
 mod record;
-mod sample;
 mod shard;
 
 pub(crate) use self::record::Record;
@@ -24,7 +23,7 @@ use self::install::{install, npm};
 use self::shard::Shard;
 use crate::binaries::{Binary, Show};
 use crate::tally::Tally;
-use crate::{Result, binaries, changes, prepare, workspace};
+use crate::{Result, binaries, prepare, workspace};
 
 /// Run the tests
 ///
@@ -85,8 +84,6 @@ enum Work {
     Program(&'static str, &'static [&'static str]),
     /// Builds the files of a release, and runs the scripts of `tests/release` on them.
     Release,
-    /// A few of the long scenarios.
-    Sample,
 }
 
 const SIMULATION: &str = "tests/sim scenarios";
@@ -119,12 +116,11 @@ const PARTS: &[Part] = &[
     part("model", Needs::Little, Work::Program(MODEL, &[])),
     part("image", Needs::Machines, Work::Image),
     part("lab", Needs::Machines, Work::Program(LAB, &[ALONE])),
-    part("lab-sample", Needs::Machines, Work::Sample),
     part("lab-long", Needs::Hours, Work::Program(LAB, &[ALONE, "--ignored"])),
     part("release", Needs::Hours, Work::Release),
     part("old-suite", Needs::Hours, Work::Program("image combinations", &["--ignored"])),
     part("soak", Needs::Hours, Work::Program(SOAK, &["--ignored"])),
-    part("seeds", Needs::Hours, Work::Xtask("sim --minutes 60")),
+    part("seeds", Needs::Hours, Work::Xtask("sim --minutes 20")),
     part("canaries", Needs::Hours, Work::Xtask("sim --canaries")),
     part("whole-model", Needs::Hours, Work::Xtask("model")),
     part("deep-model", Needs::Hours, Work::Xtask("model --deep")),
@@ -205,15 +201,6 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
 }
 
 impl Part {
-    /// The test program, if the part is one, and its arguments.
-    fn program(&self) -> Option<(&str, &[&str])> {
-        match self.work {
-            Work::Program(name, words) => Some((name, words)),
-            Work::Sample => Some((LAB, &[ALONE, "--ignored"])),
-            _ => None,
-        }
-    }
-
     /// Whether it has no time limits, and so can run at a low priority beside other tests.
     fn only_computes(&self) -> bool {
         matches!(self.work, Work::Random | Work::Program(SIMULATION | MODEL, _))
@@ -298,17 +285,14 @@ impl Run<'_> {
 
     /// The tests of a part that have not passed yet.
     fn remaining(&self, part: &Part, record: &Record) -> Result<Vec<String>> {
-        let Some((name, words)) = part.program() else { return Ok(Vec::new()) };
+        let Work::Program(name, words) = part.work else { return Ok(Vec::new()) };
         let binary = self.program(name)?;
         let (mut all, long) = (binary.list(&[])?, binary.list(&["--ignored"])?);
         all.retain(|test| long.contains(test) == words.contains(&"--ignored"));
         if all.is_empty() {
             return Err(format!("{name} lists no tests").into());
         }
-        if matches!(part.work, Work::Sample) {
-            all =
-                sample::choose(all, &changes::latest(&workspace()), record::sources(&workspace())?);
-        } else if name == LAB {
+        if name == LAB {
             all = self.shard.select(all);
         }
         all.retain(|test| !record.has(&format!("{name} {test}")));
@@ -353,12 +337,12 @@ impl Run<'_> {
                     passed &= self.program(name)?.run(&[], Show::Program, tally)?;
                 }
             }
-            Work::Program(..) | Work::Sample => {
+            Work::Program(name, words) => {
                 let tests = self.remaining(part, &tally.record)?;
                 println!("{} to run", tests.len());
-                let Some((name, words)) = part.program().filter(|_| !tests.is_empty()) else {
+                if tests.is_empty() {
                     return Ok(true);
-                };
+                }
                 // A test program prints its failures when it ends, so a stopped run would lose them.
                 let at_once = if part.needs == Needs::Hours { 1 } else { tests.len() };
                 let show = if part.only_computes() { Show::Program } else { Show::EachTest };

@@ -74,8 +74,6 @@ pub const DIRECTORS: Cluster = Cluster::of("directors.toml", None);
 /// A pair with a reverse proxy in front of its own web servers.
 pub const PROXY: Cluster = Cluster::of("proxy.toml", None);
 
-/// Three services, and one spare node for all of them.
-pub const N_PLUS_ONE: Cluster = Cluster::of("nplus1.toml", None).serving(&[80, 81, 82]);
 /// Two services with a preferred node each, which stand by for each other.
 pub const MUTUAL: Cluster = Cluster::of("mutual.toml", None).serving(&[80, 81]);
 

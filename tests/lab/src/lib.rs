@@ -34,8 +34,8 @@ pub mod traffic;
 pub use http::{exchange, get};
 pub use image::{
     BONDED, BOOKWORM, Cluster, DATABASE, DIRECTORS, DJANGO, FROM_CIB, FROM_GATEWAY, FROM_HEARTBEAT,
-    GATEWAY, MARIADB, MUTUAL, N_PLUS_ONE, PAIR, POSTGRESQL, PROMOTABLE, PROXY, THREE, VOTER,
-    Variant, WITNESS, WORDPRESS, alone, boot_json, broken_disk, certificate, command, disk,
+    GATEWAY, MARIADB, MUTUAL, PAIR, POSTGRESQL, PROMOTABLE, PROXY, THREE, VOTER, Variant, WITNESS,
+    WORDPRESS, alone, boot_json, broken_disk, certificate, command, disk,
 };
 pub use operator::{Desk, Told};
 pub use released::{has_commit, released, released_command};

@@ -18,11 +18,10 @@ pub fn has_commit(commit: &str) -> bool {
 /// Builds a cluster's file, without its `suite`, with the release at `commit`. Returns its `boot.json`.
 /// This takes as long as a first build, unless the image of this file is there from an earlier run.
 pub fn released(commit: &str, cluster: Cluster) -> PathBuf {
-    let tree = workspace().join("target/lab").join(commit);
     // The oldest releases do not know these keys, and they do not change the file's hash.
     let text = text(cluster).replace("tls = \"off\"", "").replace("\nsuite =", "\n# suite =");
     // Beside the other clusters, so that relative paths name the same files.
-    let out = tree.with_file_name(format!(
+    let out = workspace().join("target/lab").join(format!(
         "{commit}-{:016x}",
         BuildHasherDefault::<DefaultHasher>::new().hash_one(&text)
     ));
@@ -30,23 +29,10 @@ pub fn released(commit: &str, cluster: Cluster) -> PathBuf {
     if boot.exists() {
         return boot;
     }
-    let run = |command: &mut Command| {
-        // On standard output, it would split the line with the test's result.
-        let status = command.stdout(std::io::stderr()).status().expect("the program runs");
-        assert!(status.success(), "{command:?}: {status}");
-    };
-    if !tree.join("Cargo.toml").exists() {
-        // Removes a clone that was interrupted earlier.
-        let _ = std::fs::remove_dir_all(&tree);
-        run(Command::new("git")
-            .args(["clone", "--quiet", "--shared", "--no-checkout"])
-            .args([workspace(), &tree]));
-        run(Command::new("git").arg("-C").arg(&tree).args(["checkout", "--quiet", commit]));
-    }
     std::fs::create_dir_all(&out)
         .and_then(|()| std::fs::write(&file, text))
         .expect("a cluster file");
-    let mut build = cargo(&tree);
+    let mut build = cargo(&checkout(commit));
     build
         .args(["run", "--quiet", "--package", "xtask", "--", "image"])
         .arg("--cluster")
@@ -57,12 +43,31 @@ pub fn released(commit: &str, cluster: Cluster) -> PathBuf {
     boot
 }
 
-/// Builds the `kodo` command of a commit that [`released`] has checked out.
+/// Builds the `kodo` command of the release at `commit`.
 pub fn released_command(commit: &str) -> PathBuf {
-    let tree = workspace().join("target/lab").join(commit);
-    let built = cargo(&tree).args(["build", "--quiet", "--package", "kodo"]).status();
-    assert!(built.expect("cargo runs").success());
+    let tree = checkout(commit);
+    run(cargo(&tree).args(["build", "--quiet", "--package", "kodo"]));
     tree.join("target/debug/kodo")
+}
+
+/// Checks a commit out, unless that was done before. Returns its directory.
+fn checkout(commit: &str) -> PathBuf {
+    let tree = workspace().join("target/lab").join(commit);
+    if !tree.join("Cargo.toml").exists() {
+        // Removes a clone that was interrupted earlier.
+        let _ = std::fs::remove_dir_all(&tree);
+        run(Command::new("git")
+            .args(["clone", "--quiet", "--shared", "--no-checkout"])
+            .args([workspace(), &tree]));
+        run(Command::new("git").arg("-C").arg(&tree).args(["checkout", "--quiet", commit]));
+    }
+    tree
+}
+
+fn run(command: &mut Command) {
+    // On standard output, it would split the line with the test's result.
+    let status = command.stdout(std::io::stderr()).status().expect("the program runs");
+    assert!(status.success(), "{command:?}: {status}");
 }
 
 fn cargo(tree: &std::path::Path) -> Command {

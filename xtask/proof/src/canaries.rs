@@ -162,6 +162,8 @@ fn hunt(home: &Path, tree: &Path, canary: &Canary, hunter: Hunter, jobs: usize) 
         .env("CARGO_TARGET_DIR", home.join("build"))
         // Linking would take longer than the search.
         .env("CARGO_PROFILE_PROOF_LTO", "false")
+        // Each patch changes only a few functions.
+        .env("CARGO_INCREMENTAL", "1")
         .current_dir(tree)
         .stderr(Stdio::inherit())
         .output()?;

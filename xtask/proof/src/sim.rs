@@ -30,7 +30,7 @@ pub(crate) struct Args {
     #[arg(long, value_name = "J")]
     jobs: Option<usize>,
     /// Start no new run after so many minutes; without --seeds, share that time among the
-    /// scenarios, and begin with a seed made from the commit
+    /// scenarios, and begin with a seed made from `KODO_SEED` or the commit
     #[arg(long, value_name = "M")]
     minutes: Option<u64>,
     /// Replay a saved plan, with its history
@@ -85,7 +85,7 @@ pub(crate) fn run(args: &Args) -> Result {
     };
     let fleet = Fleet {
         scenarios: &chosen,
-        first: args.seed.or_else(|| args.minutes.and_then(|_| seed_of_commit())).unwrap_or(1),
+        first: args.seed.or_else(|| args.minutes.and_then(|_| fresh_seed())).unwrap_or(1),
         seeds: args.seeds.unwrap_or(unsaid),
         jobs,
         enough: ENOUGH,
@@ -239,9 +239,13 @@ fn in_thread<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T> {
     })
 }
 
-/// A first seed that differs for each commit, far from those of other commits.
-fn seed_of_commit() -> Option<u64> {
-    Some(u64::from_str_radix(commit().get(..7)?, 16).ok()? * 1_000_000)
+/// A first seed that differs for each `KODO_SEED`, or else for each commit, and is far from the others.
+fn fresh_seed() -> Option<u64> {
+    let number = match std::env::var("KODO_SEED") {
+        Ok(seed) => seed.parse(),
+        Err(_) => u64::from_str_radix(commit().get(..7)?, 16),
+    };
+    number.ok()?.checked_mul(1_000_000)
 }
 
 /// The present commit, with a mark if the source tree differs from it.

@@ -41,7 +41,7 @@ fn needs(part: &Part) -> Vec<Need> {
         Work::Program(LAB, _) if part.name == "lab-long" => {
             [OF_UNITS, OF_THE_PAGE, OF_MACHINES, &[Need::Iscsi]].concat()
         }
-        Work::Program(..) | Work::Sample => [OF_UNITS, OF_THE_PAGE, OF_MACHINES].concat(),
+        Work::Program(..) => [OF_UNITS, OF_THE_PAGE, OF_MACHINES].concat(),
     }
 }
 

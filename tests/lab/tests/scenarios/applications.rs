@@ -148,6 +148,11 @@ fn lost_in_power_cuts(cluster: Cluster, cuts: usize) -> Vec<String> {
 }
 
 #[test]
+fn wordpress_survives_a_power_cut() {
+    assert_eq!(lost_in_power_cuts(WORDPRESS, 1), [""; 0]);
+}
+
+#[test]
 #[ignore = "long"]
 fn wordpress_keeps_posts_and_uploads_through_five_power_cuts() {
     assert_eq!(lost_in_power_cuts(WORDPRESS, 5), [""; 0]);

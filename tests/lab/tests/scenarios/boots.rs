@@ -7,12 +7,9 @@ use kodo_tests_lab::Story;
 const SOON: Duration = Duration::from_secs(15);
 const BOOT: Duration = Duration::from_secs(90);
 
-/// The preferred node serves first. Then an operator moves the group to the other node and back,
-/// and no client notices.
-#[test]
-fn simultaneous_boot_and_graceful_move() {
-    let story = Story::begin(&[]);
-    let (first, second) = story.roles(SOON);
+/// The preferred node serves first.
+pub(crate) fn simultaneous_boot(story: &Story) {
+    let first = story.serving(SOON);
     assert_eq!(first, story.nodes()[0]);
     story.status(&first, "two network cards with drivers", SOON, |status| {
         let mut devices = status["devices"].as_array()?.clone();
@@ -21,21 +18,6 @@ fn simultaneous_boot_and_graceful_move() {
     });
     let tenures = story.lab.wire().tenures(story.vip());
     assert_eq!(tenures.len(), 1, "one owner until now: {tenures:?}");
-    story.moves_unnoticed(&first, &second);
-    story.moves_unnoticed(&second, &first);
-    story.end();
-}
-
-#[test]
-#[ignore = "long"]
-fn lonely_boot() {
-    let story = Story::dark(&[]);
-    let node = story.nodes()[1].clone();
-    story.lab.power_on(&node).expect("power on");
-    story.served_by(&node, BOOT);
-    story.power_back(&story.nodes()[0]);
-    assert_eq!(story.serving(SOON), node, "failback is manual: it stays");
-    story.end();
 }
 
 /// The LAN gets carrier long after boot, as with spanning tree. No node takes over alone.

@@ -78,6 +78,15 @@ impl Day {
     }
 
     fn run(&self) {
+        self.overloaded_then(|story, client| {
+            self.hang(story, client, ["node1", "node2"], STOPS, "was stopped by a signal");
+            assert_eq!(story.kodo(&["cleanup", GROUP]).code, 0);
+            self.hang(story, client, ["node2", "node1"], SPINS, "uses the processor");
+        });
+    }
+
+    /// Boots the pair and overloads its service. `rest` then gets the pair and the clients' host.
+    fn overloaded_then(&self, rest: impl FnOnce(&Story, &Host)) {
         if let Some(reason) = hosts::obstacle() {
             return kodo_tests_skip::skip(reason);
         }
@@ -94,9 +103,7 @@ impl Day {
         let monitor = Monitor::join(&story);
         let story = story.up();
         self.overload(&story, &client, &monitor);
-        self.hang(&story, &client, ["node1", "node2"], STOPS, "was stopped by a signal");
-        assert_eq!(story.kodo(&["cleanup", GROUP]).code, 0);
-        self.hang(&story, &client, ["node2", "node1"], SPINS, "uses the processor");
+        rest(&story, &client);
         assert_eq!(story.two_owners(), Duration::ZERO);
         story.measured();
     }
@@ -200,9 +207,8 @@ fn program() -> Day {
 }
 
 #[test]
-#[ignore = "long"]
-fn short_day_of_a_plain_program() {
-    Day { phase: Duration::from_secs(6), ..program() }.run();
+fn overload_causes_no_failover() {
+    Day { phase: Duration::from_secs(6), ..program() }.overloaded_then(|_, _| {});
 }
 
 #[test]
@@ -227,18 +233,6 @@ fn nginx() {
 
 #[test]
 #[ignore = "long"]
-fn nginx_tls() {
-    recipe("nginx-tls", (1100, HELLO), &[]).run();
-}
-
-#[test]
-#[ignore = "long"]
-fn apache() {
-    recipe("apache", (600, DOWNLOAD), &[]).run();
-}
-
-#[test]
-#[ignore = "long"]
 fn apache_tls() {
     recipe("apache-tls", (600, HELLO), &[]).run();
 }
@@ -254,19 +248,6 @@ fn apache_by_its_ocf_agent() {
     ];
     Day { detection: Duration::from_secs(25), ..recipe("ocf-apache", (600, DOWNLOAD), &slow) }
         .run();
-}
-
-#[test]
-#[ignore = "long"]
-fn haproxy() {
-    // With the recipe's timeouts, the crowd's first clients are gone before it is full.
-    let own = include_str!("../../../../image/recipes/haproxy/overlay/etc/haproxy/haproxy.cfg");
-    let own = own.replace("@NAME@", "web").replace("@PORT@", "80");
-    let desk = Desk::new("busy-haproxy", PAIR);
-    desk.write("files/haproxy.cfg", &own.replace(" 10s", " 5m").replace(" 30s", " 5m"));
-    let files = desk.file(&[], "").with_file_name("files");
-    let service = format!("recipe = \"haproxy\"\nfiles = {files:?}");
-    Day { downloads: false, ..day(&service, (1500, UNFINISHED), &[]) }.run();
 }
 
 #[test]

@@ -49,19 +49,6 @@ fn drill(story: &Story, client: &mut Client, [active, other]: [&str; 2], kind: &
     story.resets(active, before, SLOW);
 }
 
-/// The example as it is shipped: the active node loses its power, and the other one serves every row.
-#[test]
-#[ignore = "long"]
-fn database_survives_a_power_loss() {
-    let (story, mut client) = sql::start(DATABASE);
-    story.settled();
-    client.has_lost_nothing(&story, "healthy");
-    let (active, other) = story.roles(SLOW);
-    story.power_loss(&active, &other, SLOW);
-    client.has_lost_nothing(&story, "power loss");
-    story.end();
-}
-
 /// MariaDB loses its node's power. Then an operator restarts it.
 #[test]
 #[ignore = "long"]

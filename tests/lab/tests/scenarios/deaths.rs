@@ -11,9 +11,7 @@ const TAKEOVER: Duration = Duration::from_secs(15);
 /// Time for a machine to reset, boot under emulation and join.
 const REJOIN: Duration = Duration::from_secs(90);
 
-#[test]
-fn power_loss() {
-    let story = Story::begin(&[]);
+pub(crate) fn power_loss(story: &Story) {
     let (active, standby) = story.roles(TAKEOVER);
     let cut = story.now();
     story.power_loss(&active, &standby, TAKEOVER);
@@ -23,7 +21,6 @@ fn power_loss() {
     story.power_back(&active);
     let stays = story.serving(TAKEOVER);
     assert_eq!(stays, standby, "failback is manual: it stays");
-    story.end();
 }
 
 /// The kernel of one node panics, then PID 1 of the other node ends.
@@ -46,9 +43,7 @@ fn kernel_panic_and_pid1_dies() {
     story.end();
 }
 
-#[test]
-fn pid1_stuck() {
-    let story = Story::begin(&[]);
+pub(crate) fn pid1_stuck(story: &Story) {
     let (active, standby) = story.roles(TAKEOVER);
     let granted = story.status(&active, "a watchdog", TAKEOVER, |status| {
         let granted = status["watchdog"]["timeout_ms"].as_u64();
@@ -78,7 +73,6 @@ fn pid1_stuck() {
     story.status(&standby, "the other node back", REJOIN, |status| {
         (status["health"] == "healthy").then_some(())
     });
-    story.end();
 }
 
 #[test]

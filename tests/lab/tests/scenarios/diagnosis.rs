@@ -133,6 +133,7 @@ fn tshark(file: &Path, field: &str) -> String {
 }
 
 #[test]
+#[ignore = "long"]
 fn operator_sees_packets_flows_and_drops_and_a_viewer_only_looks() {
     let Some(site) = Site::start(GATEWAY, 192) else { return };
     let Site { story, outside, .. } = &site;

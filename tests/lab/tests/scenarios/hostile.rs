@@ -166,6 +166,7 @@ fn twins() {
 /// machine has gone. After that no node is barred, and the conflict is reported if that machine
 /// returns.
 #[test]
+#[ignore = "long"]
 fn duplicate_address() {
     let story = Story::dark(&[]);
     let vip = story.lab.boot().vips[0];

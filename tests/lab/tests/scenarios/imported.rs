@@ -13,6 +13,7 @@ const TAKEOVER: Duration = Duration::from_secs(20);
 const MEMORY_MB: u32 = 256;
 
 #[test]
+#[ignore = "long"]
 fn heartbeat_pair() {
     takes_over(FROM_HEARTBEAT);
 }

@@ -37,6 +37,7 @@ mod network;
 mod operator_plane;
 mod operators;
 mod origins;
+mod pair;
 mod pebble;
 mod plain;
 mod policy;

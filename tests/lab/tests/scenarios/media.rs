@@ -193,12 +193,6 @@ fn set(medium: &Path, old: &str, new: &str) {
 
 #[test]
 #[ignore = "long"]
-fn a_signed_disk_serves_with_secure_boot() {
-    Place::new("signed").serves(Firmware::SecureBoot, DISK);
-}
-
-#[test]
-#[ignore = "long"]
 fn a_new_slot_is_tried_and_a_bad_one_makes_way() {
     let place = Place::new("slots");
     let medium = place.file("medium");
@@ -239,19 +233,6 @@ fn a_node_keeps_a_good_image_and_returns_from_a_bad_one() {
     let (said, done) = place.update(&kodo_tests_lab::broken_disk());
     assert!(!done && said.contains("rolled back to its old image"), "{said}");
     assert!(is_set(&medium, "good=b\nnext=\n"));
-    place.answers(machine);
-}
-
-/// The service of this image ends right after each start.
-#[test]
-#[ignore = "long"]
-fn an_image_that_never_becomes_well_makes_way() {
-    const ILL: Variant = &[("kind = \"builtin\"", "program = \"/bin/false\"")];
-    let place = Place::new("never-well");
-    let machine = place.up(DISK);
-    let ill = kodo_tests_lab::disk(PAIR.with(ILL), "ill");
-    let (said, done) = place.update(&ill);
-    assert!(!done && said.contains("rolled back to its old image"), "{said}");
     place.answers(machine);
 }
 

@@ -134,6 +134,7 @@ fn poll(host: &Host, site: &Site, node: &str) {
 }
 
 #[test]
+#[ignore = "long"]
 fn power_loss_gives_one_alert_on_each_channel() {
     if let Some(why) = hosts::obstacle() {
         return kodo_tests_skip::skip(why);

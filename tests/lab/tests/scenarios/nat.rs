@@ -118,6 +118,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "long"]
 fn connections_survive_moves_and_power_losses() {
     let Some(site @ Site { story, .. }) = &Site::start() else { return };
     let all = site.open(100);

@@ -10,7 +10,7 @@ use kodo_image::program::Programs;
 use kodo_image::progress::Silent;
 use kodo_program::Effort;
 use kodo_tests_lab::hosts::{Host, obstacle};
-use kodo_tests_lab::{BOOKWORM, Desk, PAIR, Story, TOKEN, Variant, command, disk, released};
+use kodo_tests_lab::{BOOKWORM, Desk, PAIR, Story, TOKEN, Variant, command, disk};
 use serde_json::Value;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
@@ -152,8 +152,7 @@ fn with_tls_required_no_token_is_on_the_wire() {
 
 #[test]
 #[ignore = "long"]
-fn the_command_of_the_previous_release_operates_these_nodes() {
-    released("96f91c0", PAIR);
+fn the_command_of_0_1_operates_these_nodes() {
     let program = kodo_tests_lab::released_command("96f91c0");
     // That release does not know the key `suite`.
     let pair = PAIR.with(&[BOOKWORM]).changed();

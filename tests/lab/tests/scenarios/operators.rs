@@ -7,9 +7,7 @@ use kodo_tests_lab::{GROUP, Story};
 const SOON: Duration = Duration::from_secs(15);
 const BOOT: Duration = Duration::from_secs(90);
 
-#[test]
-fn standby_and_online() {
-    let story = Story::begin(&[]);
+pub(crate) fn standby_and_online(story: &Story) {
     let (active, standby) = story.roles(SOON);
     story.simulate(&format!("--standby {active}"));
     story.admin(&active).standby(&active, true).expect("agreed");
@@ -21,45 +19,6 @@ fn standby_and_online() {
     story.admin(&standby).standby(&active, false).expect("agreed");
     story.settled();
     assert_eq!(story.serving(SOON), standby, "failback is manual: it stays");
-    story.end();
-}
-
-#[test]
-#[ignore = "long"]
-fn failback() {
-    let story = Story::begin(&[("failback = \"manual\"", "failback = \"auto\"")]);
-    let preferred = story.nodes()[0].clone();
-    story.served_by(&preferred, SOON);
-    story.simulate(&format!("--fail {preferred}"));
-    story.lab.power_off(&preferred).expect("power off");
-    story.served_by(&story.other(&preferred), SOON);
-    let back = story.now();
-    story.simulate(&format!("--join {preferred}"));
-    story.lab.power_on(&preferred).expect("power on");
-    story.served_by(&preferred, BOOT);
-    story.settled();
-    let returns = story.lab.wire().tenures(story.vip());
-    let returns =
-        returns.iter().filter(|tenure| tenure.from >= back.at && *tenure.node == *preferred);
-    assert_eq!(returns.count(), 1, "it returns once");
-    story.end();
-}
-
-#[test]
-#[ignore = "long"]
-fn orderly_power_off() {
-    let story = Story::begin(&[]);
-    let (active, standby) = story.roles(SOON);
-    let before = story.now();
-    story.simulate(&format!("--leave {active} --fail {active}"));
-    story.admin(&active).halt("power-off").expect("agreed");
-    story.served_by(&standby, SOON);
-    story.sees("the machine off", before, SOON, |event| match event {
-        kodo_qemu::Event::PowerOff { node, .. } => (**node == *active).then_some(()),
-        _ => None,
-    });
-    println!("orderly power-off: outage {:?}", story.outage(before));
-    story.end();
 }
 
 /// One node has an image with a changed cluster file. Heartbeats and takeovers go on, voluntary
@@ -83,4 +42,11 @@ fn mixed_files() {
     assert!(refused.to_string().contains("different"), "{refused}");
     story.power_loss(&active, &standby, SOON);
     story.end();
+}
+
+/// An operator moves the group to the other node and back, and no client notices.
+pub(crate) fn planned_moves(story: &Story) {
+    let (active, standby) = story.roles(SOON);
+    story.moves_unnoticed(&active, &standby);
+    story.moves_unnoticed(&standby, &active);
 }

@@ -48,6 +48,7 @@ fn net(story: &Story, node: &str) -> String {
 
 /// Cuts the member in use of each bond, then the node's power.
 #[test]
+#[ignore = "long"]
 fn bonds_survive_a_lost_member_and_fail_over_on_a_vlan() {
     let story = Story::of(BONDED);
     let (active, standby) = story.roles(SOON);

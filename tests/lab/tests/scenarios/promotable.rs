@@ -17,6 +17,7 @@ const PRIMARY: &str = "primary";
 const CLONE: &str = "db";
 
 #[test]
+#[ignore = "long"]
 fn promotable() {
     let story = Story::of(PROMOTABLE);
     let active = story.serving(SOON);

@@ -27,6 +27,7 @@ server = [{ address = "192.168.0.41:80" }, { address = "192.168.0.42:80" }]
 pub(super) const SHOP: Cluster = PROXY.with(&[ROUTE]);
 
 #[test]
+#[ignore = "long"]
 fn clients_keep_their_connections_in_a_reload_and_their_server_in_a_failover() {
     if let Some(reason) = hosts::obstacle() {
         return kodo_tests_skip::skip(reason);

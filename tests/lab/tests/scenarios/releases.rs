@@ -3,9 +3,12 @@
 
 use std::path::Path;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use kodo_qemu::Mark;
+use kodo_tests_lab::hosts::Host;
+use kodo_tests_lab::load::Requests;
+use kodo_tests_lab::site::curl;
 use kodo_tests_lab::{
     BOOKWORM, Cluster, DATABASE, Desk, GROUP, PAIR, Story, Variant, disk, records, released,
 };
@@ -17,8 +20,8 @@ const TAKEOVER: Duration = Duration::from_secs(15);
 const FIRST: &str = "c6712c7";
 /// The first release with A/B slots.
 const FIRST_WITH_SLOTS: &str = "96f91c0";
-/// 0.3.0.
-pub(crate) const PREVIOUS: &str = "5f774f8c";
+/// 0.4.0.
+pub(crate) const PREVIOUS: &str = "6b95e5ba";
 const SATA: &str = "ide-hd";
 const USB: &str = "usb-storage";
 const REPORTED: Duration = Duration::from_secs(30);
@@ -95,7 +98,6 @@ fn a_broken_service_reaches_one_node_which_rolls_back() {
 }
 
 #[test]
-#[ignore = "long"]
 fn a_pair_is_updated_from_the_previous_release_without_a_failed_request() {
     if !kodo_tests_lab::has_commit(PREVIOUS) {
         return kodo_tests_skip::skip("this clone lacks the commit of the previous release");
@@ -147,7 +149,7 @@ fn each_release_takes_over_from_the_other() {
 /// The directory is only in memory, so its records survive only if both releases exchange them.
 #[test]
 #[ignore = "long"]
-fn pair_with_a_proxy_and_a_synced_directory_goes_from_0_4_to_this_release_and_back() {
+fn pair_with_a_proxy_and_a_synced_directory_is_updated_and_rolled_back() {
     const PROXY: &str = "[[proxy]]\nname = \"site\"\nvip = \"vip\"\nport = 81\n\
         route = [{ sticky = \"1min\", server = [{ address = \"127.0.0.1:80\" }] }]\n\n[[vip]]";
     let cluster = records::cluster(&[
@@ -156,7 +158,7 @@ fn pair_with_a_proxy_and_a_synced_directory_goes_from_0_4_to_this_release_and_ba
         ("[[vip]]", PROXY),
     ]);
     let (old, new) =
-        (released("6b95e5ba", cluster).with_file_name("kodo.img"), disk(cluster, "synced-new"));
+        (released(PREVIOUS, cluster).with_file_name("kodo.img"), disk(cluster, "synced-new"));
     let story = Story::on(cluster, |options| {
         (options.disk_image, options.memory_mb) = (Some(old.clone()), 384);
         options.probe.every *= 4;
@@ -173,15 +175,13 @@ fn pair_with_a_proxy_and_a_synced_directory_goes_from_0_4_to_this_release_and_ba
     story.end();
 }
 
-/// One node runs 0.4.0. Each command takes each node as its first one.
+/// One node runs the previous release. Each command takes each node as its first one.
 #[test]
 #[ignore = "long"]
-fn commands_of_this_release_and_of_0_4_operate_nodes_of_both() {
-    const OLD: &str = "6b95e5ba";
-
+fn commands_of_this_release_and_of_the_previous_one_operate_nodes_of_both() {
     let pair = PAIR.with(&[BOOKWORM]).changed();
-    let image = released(OLD, pair);
-    let commands = [kodo_tests_lab::released_command(OLD), kodo_tests_lab::command()];
+    let image = released(PREVIOUS, pair);
+    let commands = [kodo_tests_lab::released_command(PREVIOUS), kodo_tests_lab::command()];
     let story = Story::beside(pair, &image, 256);
     let desk = Desk::new("two-commands", pair);
     let files = [
@@ -222,20 +222,26 @@ fn commands_of_this_release_and_of_0_4_operate_nodes_of_both() {
     story.measured();
 }
 
-/// The file has no `suite` and names no version of PostgreSQL. Then it gets `suite = "trixie"`, and loses it.
+/// A web server with applied pages, and a database. The file names no version of PostgreSQL, and only
+/// the first new image has `suite = "trixie"`.
 #[test]
 #[ignore = "long"]
-fn database_of_the_previous_release_keeps_its_rows_on_both_suites() {
+fn loaded_site_keeps_its_rows_and_applied_files_through_an_update_and_a_rollback() {
     const VERSION_15: (&str, &str) = ("\ndebian = [\"postgresql-17\"]", "\n#");
-    const UNCHANGED: Cluster = DATABASE.with(&[BOOKWORM, VERSION_15]);
-    let old = released(PREVIOUS, UNCHANGED).with_file_name("kodo.img");
-    let [bookworm, trixie] =
-        [(UNCHANGED, "database-12"), (DATABASE.with(&[VERSION_15]), "database-13")]
-            .map(|(cluster, name)| disk(cluster, name));
-    let story = Story::dark_on(UNCHANGED, |options| {
+    const WEB: &str = "[[service]]\nname = \"site\"\nrecipe = \"nginx\"\nfiles = \"../desks/site/pages\"\n\n[[vip]]";
+    let site = DATABASE
+        .with(&[VERSION_15, ("[[vip]]", WEB), ("\"vip\"]", "\"site\", \"vip\"]")])
+        .changed();
+    let unchanged = site.with(&[BOOKWORM]).changed();
+    let desk = Desk::new("site", unchanged);
+    desk.write("pages/index.html", "from the image");
+    let old = released(PREVIOUS, unchanged).with_file_name("kodo.img");
+    let (bookworm, trixie) = (disk(unchanged, "database-12"), disk(site, "database-13"));
+    let story = Story::dark_on(unchanged, |options| {
         sql::machines(options);
-        options.disk_image = Some(old);
+        options.disk_image = Some(old.clone());
     });
+    let browser = Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24"]);
     for node in story.nodes() {
         let disk = story.lab.disk(&node).expect("a disk");
         let file = std::fs::File::options().write(true).open(disk).expect("its file");
@@ -247,10 +253,17 @@ fn database_of_the_previous_release_keeps_its_rows_on_both_suites() {
     story.lab.power_on_all().expect("power");
     let mut client = Client::start(&story);
     story.settled();
-    for (image, what) in [(&bookworm, "this release"), (&trixie, "trixie"), (&bookworm, "bookworm")]
-    {
+    let whole = desk.file(&[("../desks/site/pages", "pages")], "");
+    desk.write("pages/index.html", "applied");
+    assert_eq!(story.kodo(&["apply", "--yes", story.cluster_file()]).code, 0);
+    let requests = Requests::start(&browser, (story.vip(), 80).into(), 5);
+    for (image, what) in [(&trixie, "update"), (&old, "rollback"), (&bookworm, "second update")] {
+        let began = Instant::now();
         simulate_turns(&story);
-        assert!(!update(&story, image).contains("note:"));
+        update(&story, image);
+        println!("{what}: longest wait for a page {:?}", requests.longest_gap(began));
+        let page = browser.run(&mut curl(&format!("http://{}/", story.vip())));
+        assert_eq!(String::from_utf8_lossy(&page.stdout), "applied", "{what}");
         client.has_lost_nothing(&story, what);
         let version =
             story.waits("the version", sql::SLOW, |_| client.server.sql("show server_version"));
@@ -258,8 +271,6 @@ fn database_of_the_previous_release_keeps_its_rows_on_both_suites() {
     }
     // What the image has can be removed and added again, a volume too.
     story.agree();
-    let desk = Desk::new("database-again", UNCHANGED);
-    let whole = desk.file(&[BOOKWORM, VERSION_15], "");
     let text = std::fs::read_to_string(&whole).expect("the file");
     let pages = "[[service]]\nname = \"web\"\nkind = \"builtin\"\n[[group]]\nname = \"www\"\nmembers = [\"web\"]\n";
     desk.write("bare.toml", &[text.split("[[volume]]").next().expect("its head"), pages].concat());

@@ -140,6 +140,7 @@ fn durable_writes_survive(story: &Story) {
 }
 
 #[test]
+#[ignore = "long"]
 fn command_repairs_a_service_that_cannot_start() {
     let story = migrated(CLUSTER);
     let ((active, other), before) = (story.roles(SLOW), story.now());

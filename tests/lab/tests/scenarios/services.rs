@@ -99,6 +99,7 @@ fn service_hangs() {
 /// The service ignores TERM. Only the address of an unguarded group is exclusive, so the other node
 /// serves at once. The service is killed with its cgroup after `stop_timeout`.
 #[test]
+#[ignore = "long"]
 fn stuck_stop() {
     let story = begin(STUBBORN);
     let (active, heir) = story.roles(SOON);
@@ -164,6 +165,7 @@ fn everywhere() {
 /// A planned move of a VIP whose service runs on both nodes. Connections end on the node on which
 /// they began, and every new one reaches a node that answers.
 #[test]
+#[ignore = "long"]
 fn a_planned_move_loses_no_request() {
     let story = Story::begin(EVERYWHERE);
     let mut active = story.serving(SOON);

@@ -107,6 +107,7 @@ fn a_preempted_node_cannot_write() {
 
 /// With every cable between them cut, the nodes hear each other over the disk, and stay one cluster.
 #[test]
+#[ignore = "long"]
 fn heartbeats_pass_over_a_disk() {
     let story = Story::begin(&[("[[node]]\n", "[[node]]\nheartbeat_partition = \"beats\"\n")]);
     let (active, other) = story.roles(SOON);

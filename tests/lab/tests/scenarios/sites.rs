@@ -14,6 +14,7 @@ const SOON: Duration = Duration::from_secs(60);
 const VIP: [u8; 4] = [192, 168, 0, 33];
 
 #[test]
+#[ignore = "long"]
 fn haproxy_for_tcp_and_http() {
     does_its_old_job("haproxy", "haproxy.cfg", &[80]);
 }

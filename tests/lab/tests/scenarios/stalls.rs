@@ -7,6 +7,7 @@ use kodo_tests_lab::{PAIR, Story};
 const SOON: Duration = Duration::from_secs(60);
 
 #[test]
+#[ignore = "long"]
 fn group_resumes_after_a_stall_in_maintenance() {
     let story = Story::of(PAIR);
     let (active, standby) = story.roles(SOON);

@@ -79,7 +79,6 @@ fn rotate(story: &Story) {
 /// A move, a standby and maintenance survive a loss of all power. Later orders replace them, and
 /// survive the next loss. So does the cluster file that was applied, with its keys.
 #[test]
-#[ignore = "long"]
 fn all_power_lost() {
     let story = Story::begin(DISKS);
     let (active, other) = story.roles(SOON);

@@ -7,6 +7,7 @@ use kodo_tests_lab::{GROUP, Story};
 /// A takeover finds the last version that was copied. A planned move loses nothing, even to a node
 /// that has just started with an empty directory.
 #[test]
+#[ignore = "long"]
 fn files_follow_their_group() {
     let story = Story::sized(cluster(&[(VOLUME, "[[sync]]\nname = \"data\"")]), MEMORY_MB).up();
     let (active, other) = story.roles(SOON);

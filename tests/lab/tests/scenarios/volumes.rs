@@ -94,8 +94,8 @@ fn node_that_was_replaced_in_a_stall_resets_at_once_and_loses_no_record() {
 /// stays unused, and a current one takes over.
 #[test]
 #[ignore = "long"]
-fn records_survive_beside_release_0_4() {
-    let old = kodo_tests_lab::released("6b95e5ba", cluster(&[]));
+fn records_survive_beside_the_previous_release() {
+    let old = kodo_tests_lab::released(crate::releases::PREVIOUS, cluster(&[]));
     let story = Story::beside(cluster(&[]), &old, MEMORY_MB);
     let mut kept = BTreeSet::new();
     for base in [0, 2_000_000] {

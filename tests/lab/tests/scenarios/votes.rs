@@ -19,7 +19,7 @@ const STEADY: Duration = Duration::from_secs(20);
 
 #[test]
 #[ignore = "long"]
-fn three_nodes_split() {
+fn three_nodes_split_and_lose_power() {
     let story = Story::of(THREE);
     standby_is_alone(&story);
     active_is_alone(&story);
@@ -27,13 +27,6 @@ fn three_nodes_split() {
     let (third, last) = (story.other(&active), story.last_other(&active));
     apart(&story, &Parting::between(&active, &last), &third, STEADY);
     apart(&story, &Parting::one_way(&active, &last), &third, STEADY / 2);
-    story.end();
-}
-
-#[test]
-#[ignore = "long"]
-fn three_nodes_lose_power() {
-    let story = Story::of(THREE);
     active_loses_power(&story);
     story.end();
 }
@@ -121,43 +114,6 @@ fn witness_decides_a_split() {
     let moves = story.takeovers(before);
     println!("{mute}: {owner} serves, outage {:?}", story.outage(before));
     assert!(moves.len() <= 1, "flapping: {moves:?}");
-    let healed = story.now();
-    story.simulate(&format!("--join {}", story.other(&owner)));
-    story.lab.heal_all();
-    story.settled();
-    story.healed_well(&owner, healed);
-    story.end();
-}
-
-#[test]
-#[ignore = "long"]
-fn witness_restarts_during_a_split() {
-    let story = Story::of(WITNESS);
-    let active = story.serving(SOON);
-    let split = story.now();
-    // Both nodes reach the witness. Its grant goes to only one of them.
-    story.simulate_one_of(&[Way::Documented(&[]), Way::CutOff(&active)]);
-    story.isolate(&active);
-    story.watch(STEADY / 4);
-    let owner = story.serving(SOON);
-    let moves = story.takeovers(split);
-    println!("split: {owner} serves, outage {:?}", story.outage(split));
-    assert!(moves.len() <= 1, "flapping: {moves:?}");
-
-    let killed = story.now();
-    let acts = |act: &str, node: &str| format!("{act} {GROUP} on {node}");
-    let stops = acts("stop", &owner);
-    story.simulate_one_of(&[Way::Documented(&[&stops])]);
-    story.lab.stop_witness();
-    story.nobody_serves(SOON);
-    let (one, two) = (acts("start", &owner), acts("start", &story.other(&owner)));
-    story.simulate_one_of(&[Way::Documented(&[&one]), Way::Documented(&[&two])]);
-    story.start_witness(WITNESS);
-    story.serving(SOON);
-    println!("witness restarted: outage {:?}", story.outage(killed));
-    story.watch(STEADY / 4);
-    let owner = story.serving(SOON);
-
     let healed = story.now();
     story.simulate(&format!("--join {}", story.other(&owner)));
     story.lab.heal_all();

@@ -70,6 +70,7 @@ fn freeze(story: &Story, guarded: bool) -> Row {
 /// Intel's TCO has a minimum of 3 s and fires at the second expiry. The other node has only the
 /// watchdog of its management controller.
 #[test]
+#[ignore = "long"]
 fn chipset_and_controller() {
     let story = Story::on(PAIR, |options| {
         let of = |node: &str, watchdog| (node.to_owned(), watchdog);

@@ -1,0 +1,32 @@
+//! Situations that need only the example pair. They share its boot, and each leaves it healthy.
+
+use kodo_tests_lab::Story;
+
+use crate::{boots, cables, deaths, operators};
+
+fn in_turn(situations: &[fn(&Story)]) {
+    let story = Story::begin(&[]);
+    for situation in situations {
+        situation(&story);
+        story.settled();
+    }
+    story.end();
+}
+
+#[test]
+fn cables_are_cut_and_operators_move_the_group() {
+    in_turn(&[
+        boots::simultaneous_boot,
+        cables::crossover_cut,
+        cables::serial_cut_and_lan_cut_active,
+        cables::all_paths_cut_and_heal,
+        operators::standby_and_online,
+        // Last, because a move leaves a preference.
+        operators::planned_moves,
+    ]);
+}
+
+#[test]
+fn machines_die_hang_and_stall() {
+    in_turn(&[deaths::power_loss, deaths::pid1_stuck, cables::stall_past_deadtime]);
+}
