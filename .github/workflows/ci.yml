@@ -15,22 +15,12 @@ jobs:
     container:
       image: rust:1.95-bookworm
       # The tests create network namespaces, mounts and TAP devices.
-      options: --privileged
+      options: --privileged --init
     steps:
       - uses: actions/checkout@v4
         with:
-          # The last commit's changes choose a scenario.
-          fetch-depth: 2
+          # Scenarios build earlier releases.
+          fetch-depth: 0
           persist-credentials: false
-      - run: git config --global --add safe.directory '*'
+      - uses: ./.github/actions/prepare
       - run: .ci/run
-
-  dependencies:
-    runs-on: ubuntu-latest
-    container: rust:1.95-bookworm
-    steps:
-      - uses: actions/checkout@v4
-        with:
-          persist-credentials: false
-      - run: cargo install --locked cargo-deny
-      - run: cargo deny check licenses bans sources

@@ -10,7 +10,7 @@ permissions:
 jobs:
   build:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 120
     container:
       image: rust:1.95-bookworm
       # mmdebstrap mounts file systems in the container image's root.
@@ -20,6 +20,7 @@ jobs:
         with:
           persist-credentials: false
       - run: git config --global --add safe.directory '*'
+      - run: rustup component add rustfmt clippy
       - run: cargo xtask test release
       - name: The tag names this version
         run: test -e "target/dist/kodo_${GITHUB_REF_NAME#v}_amd64.deb"

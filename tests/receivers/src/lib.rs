@@ -170,7 +170,7 @@ impl Site {
             "#,
             self.received(port).display()
         );
-        let mut command = Command::new("/usr/sbin/rsyslogd");
+        let mut command = self.copy_of("rsyslogd");
         command.args(["-n", "-iNONE", "-f"]).arg(self.write(&format!("{port}.conf"), &config));
         self.start(port, command)
     }
@@ -217,10 +217,22 @@ impl Site {
             "bindaddress {address}\nallow\nlocal stratum 3\ncmdport 0\nbindcmdaddress /\n\
              pidfile {directory}/chrony.pid\n"
         );
-        let mut command = Command::new("/usr/sbin/chronyd");
+        let mut command = self.copy_of("chronyd");
         command.args(["-d", "-x", "-u", "root", "-f"]).arg(self.write("chrony.conf", &config));
         command.env("LD_PRELOAD", FAKETIME).env("FAKETIME", format!("+{hours_ahead}h"));
         self.start(123, command)
+    }
+
+    /// The site's own copy of a daemon. The AppArmor profile of the installed one allows only the files
+    /// of the host's service.
+    fn copy_of(&self, daemon: &str) -> Command {
+        let copy = self.path().join(daemon);
+        if !copy.exists() {
+            // If this process wrote the file, another test's child could keep it open: ETXTBSY.
+            let copied = Command::new("cp").arg(format!("/usr/sbin/{daemon}")).arg(&copy).status();
+            assert!(copied.expect("cp").success(), "{daemon} is missing");
+        }
+        Command::new(copy)
     }
 
     /// `dnsmasq` on port 53. It knows only [`NAME`], and queries no other server.

@@ -1,0 +1,41 @@
+name: Nightly
+
+on:
+  schedule:
+    - cron: "47 1 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  all:
+    runs-on: ubuntu-latest
+    timeout-minutes: 240
+    strategy:
+      fail-fast: false
+      matrix:
+        shard: [1, 2, 3, 4, 5, 6]
+    container:
+      image: rust:1.95-bookworm
+      # The tests create network namespaces, mounts and TAP devices.
+      options: --privileged --init
+    env:
+      KODO_SEED: ${{ github.run_number }}
+      PROPTEST_RNG_SEED: ${{ github.run_number }}
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          # Scenarios build earlier releases.
+          fetch-depth: 0
+          persist-credentials: false
+      - uses: ./.github/actions/prepare
+      - run: cargo xtask test --all --shard ${{ matrix.shard }}/${{ strategy.job-total }}
+      - if: failure()
+        uses: actions/upload-artifact@v4
+        with:
+          name: failures-${{ matrix.shard }}
+          path: |
+            /tmp/kodo-lab-*/log
+            !/tmp/kodo-lab-*/log/*.disk
+            target/sim
