@@ -523,10 +523,11 @@ impl Service {
     }
 
     fn terminate(&mut self, now: Now) {
+        let timeout = after(now, self.config.stop_timeout);
         let kill_at = match self.role {
             // The end of the process answers the demotion, so the demotion's deadline still holds.
-            Promotion::Demoting { until, .. } => until,
-            _ => after(now, self.config.stop_timeout),
+            Promotion::Demoting { until, .. } => until.min(timeout),
+            _ => timeout,
         };
         self.phase = Phase::Terminating { term: Term::Want, kill_at };
     }
