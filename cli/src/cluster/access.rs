@@ -240,8 +240,8 @@ impl Access {
         let cluster = self.loaded().ok()?;
         let certificates =
             Certificates::of(cluster, self.file()).filter(|own| own.mode() == TlsMode::Required)?;
-        let is_meant =
-            self.node.is_empty() || self.node.iter().any(|name| is_node_of(cluster, name.trim()));
+        let is_meant = self.node.is_empty()
+            || self.node.iter().any(|name| matches_node(cluster, name.trim()).contains(&true));
         is_meant.then(|| certificates.authority())
     }
 
@@ -302,10 +302,10 @@ impl Access {
         let trusts_loopback =
             Path::new(LAB).exists() || self.ca.as_ref().is_some_and(|file| !file.is_empty());
         let is_trusted = |name: &str| {
-            self.loaded().is_ok_and(|cluster| is_node_of(cluster, name))
-                || (trusts_loopback
-                    && resolve(name).map(|address| address.is_loopback()).all_equal_value()
-                        == Ok(true))
+            self.loaded().is_ok_and(|cluster| {
+                matches_node(cluster, name).into_iter().all_equal_value() == Ok(true)
+            }) || (trusts_loopback
+                && resolve(name).map(|address| address.is_loopback()).all_equal_value() == Ok(true))
         };
         match self.node.iter().find(|name| !is_trusted(name.trim())) {
             None => Ok(file),
@@ -316,7 +316,9 @@ impl Access {
                         "{path} has no node {name}; it has {}",
                         cluster.nodes.iter().map(|node| &node.name).join(", ")
                     ),
-                    Err(_) => format!("{path} cannot be read, so {name} is not known as its node"),
+                    Err(_) => format!(
+                        "cannot check that {name} is a node of this cluster: {path} is unreadable or invalid"
+                    ),
                 };
                 Err(Error::usage(why)
                     .hint(format!("another host does not get {TOKEN_FILE}, and needs {hint}")))
@@ -335,11 +337,14 @@ fn api_addresses(cluster: &Cluster, node: &Node) -> Vec<Authority> {
         .collect()
 }
 
-/// Whether a value of `--node` is the name or an address of a node in this cluster.
-fn is_node_of(cluster: &Cluster, name: &str) -> bool {
+/// Whether a value of `--node` is the name or an address of a node in this cluster. A host name gives
+/// one result for each of its addresses.
+fn matches_node(cluster: &Cluster, name: &str) -> Vec<bool> {
+    if cluster.node_by_name(name).is_some() {
+        return vec![true];
+    }
     let own = cluster.nodes.iter().flat_map(|node| &node.nics).flat_map(|nic| &nic.addresses);
-    cluster.node_by_name(name).is_some()
-        || resolve(name).any(|address| own.clone().any(|cidr| cidr.address == address))
+    resolve(name).map(|address| own.clone().any(|cidr| cidr.address == address)).collect()
 }
 
 fn resolve(name: &str) -> impl Iterator<Item = IpAddr> {
