@@ -301,7 +301,7 @@ impl Check<'_> {
                 .any(|own| own.is(interface) || own.device == interface.name);
             match has_vip {
                 true => self.draft.note(place, &what, "built in: every NIC with a VIP is tracked by carrier and `ping`"),
-                false => self.draft.lost(place, &what, "it is gone or has no VIP, so it is no longer tracked: if it is needed, give each node a `[[node.nic]]` for it, and the group a VIP on it"),
+                false => self.draft.lost(place, &what, "this interface is no longer tracked, because no imported VIP uses it: to track it, add a `[[node.nic]]` to each node, and add a VIP on that NIC to the group"),
             }
         }
     }

@@ -206,7 +206,7 @@ impl Delivery<'_> {
         interrupted: &AtomicBool,
     ) -> Result<bool, Error> {
         let name = &service.name;
-        let is_version = self.is_restarted(name);
+        let is_restarted = self.is_restarted(name);
         let periods = self
             .cluster
             .services
@@ -219,6 +219,7 @@ impl Delivery<'_> {
             if interrupted.load(Ordering::Relaxed) {
                 return Err(Error::refused("interrupted"));
             }
+            // A node undoes its trials if it gets no request for a while.
             if reminded_at.is_none_or(|at: Instant| at.elapsed() >= REMINDER) {
                 self.nodes
                     .iter()
@@ -234,14 +235,17 @@ impl Delivery<'_> {
                 _ => Err(unexpected(node)),
             }
         };
-        let ended = wait::until(patience, || {
-            poll().transpose().ok_or_else(|| format!("{}: trying {name}", node.name))
+        let ended = wait::until(patience, || match poll() {
+            Ok(None) => Err(format!("{}: trying {name}", node.name)),
+            Ok(Some(passed)) => Ok(Ok(passed)),
+            Err(failure) => Ok(Err(failure)),
         });
-        let (checked, probed) = ended.map_err(|_| {
-            Error::unknown(format!("the trial of {name} did not end")).at(&node.name)
-        })??;
+        let Ok(outcome) = ended else {
+            return Err(Error::unknown(format!("the trial of {name} did not end")).at(&node.name));
+        };
+        let (checked, probed) = outcome?;
         let result = match (checked, probed) {
-            (_, true) if is_version => "is healthy with the new version",
+            (_, true) if is_restarted => "is healthy with the new version",
             (true, true) => "passed its check command, and is healthy with the new files",
             (false, true) => "is healthy with the new files",
             (true, false) => "passed its check command; it was not tried while running",
@@ -250,7 +254,10 @@ impl Delivery<'_> {
             }
         };
         say(&format!("{}: {name} {result}\n", node.name));
-        if service.reload_signal.is_none() && service.kind.root().is_some() && probed && !is_version
+        if service.reload_signal.is_none()
+            && service.kind.root().is_some()
+            && probed
+            && !is_restarted
         {
             say(&format!(
                 "{name} has no `reload_signal`: files that it reads only at its start take effect at its next start, without a trial; see `restart_for_files`\n"

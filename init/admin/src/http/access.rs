@@ -78,7 +78,7 @@ async fn admit_member(app: &App, parts: &Parts, tokens: &[Token]) -> Result<(), 
     let is_small =
         reads || content_length(&parts.headers).is_some_and(|length| length <= limits::MEMBER_BODY);
     if is_small && members::is_signed(&config, parts) {
-        parts.extensions.get().into_iter().for_each(Peer::is_operator);
+        parts.extensions.get().into_iter().for_each(Peer::mark_as_operator);
         return Ok(());
     }
     // Releases before 0.5.0 send a fixed token in clear text, so others may know it. It may always
@@ -115,7 +115,7 @@ async fn identify(app: &App, parts: &Parts, tokens: &[Token]) -> Result<Token, F
             "a node accepts the tokens of the cluster file that it runs",
         ));
     };
-    peer.is_operator();
+    peer.mark_as_operator();
     if token.role == TokenRole::Viewer && !matches!(parts.method, Method::GET | Method::HEAD) {
         return Err(Failure::new(
             ErrorCode::Forbidden,

@@ -36,7 +36,7 @@ pub(crate) struct Peer {
 
 impl Peer {
     /// Notes that this client presented a valid token.
-    pub(crate) fn is_operator(&self) {
+    pub(crate) fn mark_as_operator(&self) {
         self.operator.store(true, Ordering::Relaxed);
     }
 }
@@ -101,7 +101,7 @@ mod tests {
     fn a_crowd_gives_way_and_operators_stay() {
         let mut connections = Connections::default();
         let (anna, mut annas, _) = connections.enter(address(1));
-        anna.is_operator();
+        anna.mark_as_operator();
         let (_, mut quiet, _) = connections.enter(address(2));
         let mut held = Vec::new();
         for n in 0..10 * limits::CONNECTIONS {
@@ -135,7 +135,7 @@ mod tests {
         let mut connections = Connections::default();
         let enter = |n| {
             let (peer, place, gone) = connections.enter(address(u8::try_from(n).unwrap()));
-            peer.is_operator();
+            peer.mark_as_operator();
             (place, gone)
         };
         let held: Vec<_> = (0..=limits::CONNECTIONS).map(enter).collect();

@@ -142,7 +142,9 @@ impl Helper {
                         self.reap()?;
                     }
                     key if key >= KEY_RUN => self.run_event(key - KEY_RUN)?,
-                    key if key >= KEY_REQUESTS => self.read_requests(index(key - KEY_REQUESTS))?,
+                    key if key >= KEY_REQUESTS => {
+                        self.read_request_log(index(key - KEY_REQUESTS))?
+                    }
                     key if key >= KEY_READY => self.ready(index(key - KEY_READY))?,
                     key if key >= KEY_TALK => self.handle_agent_message(index(key - KEY_TALK))?,
                     key if key >= KEY_OUTPUT => self.output(index(key - KEY_OUTPUT))?,
@@ -573,10 +575,14 @@ impl Helper {
         self.observers.relay((&service.setup.name, ""), &mut service.output, &self.poller)
     }
 
-    fn read_requests(&mut self, position: usize) -> Result<()> {
-        let requests = &mut self.services[position].requests;
-        let has_ended = requests.read(kodo_sys::clock::boottime()).is_none();
-        requests.pipe.take_if(|_| has_ended).map_or(Ok(()), |pipe| self.poller.remove(&pipe))
+    /// Buffers new lines of a service's request log. Stops polling the pipe when it has ended.
+    fn read_request_log(&mut self, position: usize) -> Result<()> {
+        let log = &mut self.services[position].requests;
+        let has_ended = log.read(kodo_sys::clock::boottime()).is_none();
+        if has_ended && let Some(pipe) = log.pipe.take() {
+            self.poller.remove(&pipe)?;
+        }
+        Ok(())
     }
 
     /// Raises the fault of a failing service with the reason `why`, and logs the service's last
