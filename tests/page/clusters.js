@@ -65,7 +65,7 @@ export function cluster({ size = 2, dead = false } = {}) {
   const failovers = [...(dead ? [failover(NOW - 310e3)] : []), failover(NOW - 3.2 * 86400e3)];
   return {
     history,
-    events: failovers.toReversed().flatMap(({ events }) => events),
+    events: [...failovers].reverse().flatMap(({ events }) => events),
     overview: {
       user: 'akiko', operator: true, failovers,
       addresses: Object.fromEntries(names.map((name, at) => [name, [`198.51.100.${at + 11}`]])),

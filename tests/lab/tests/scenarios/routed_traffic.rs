@@ -204,8 +204,8 @@ fn proxy_keeps_its_route_through_moves_changes_and_the_loss_of_its_servers() {
     for (node, address) in [("node2", "192.168.0.19"), ("node1", "192.168.0.18")].repeat(10) {
         open = Echo::open(client, vip(8), 4);
         assert_eq!(story.kodo(&["move", "--once", GROUP, node]).code, 0);
-        assert_eq!(Echo::working(&mut open), 4, "the move has ended connections");
         story.waits("one route", SOON, |_| (router.announcers() == [address]).then_some(()));
+        assert_eq!(Echo::working(&mut open), 4, "the move has ended connections");
     }
     story.waits("the end of the old sessions", SOON, |_| (site.sessions() == 0).then_some(()));
     drop(open);
