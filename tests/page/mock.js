@@ -70,7 +70,8 @@ export async function serve(cluster) {
       server.emit('resume');
     },
     close() {
-      server.close().closeAllConnections();
+      server.close();
+      server.closeAllConnections();
     },
   };
   return node;

@@ -39,7 +39,10 @@ pub fn released(commit: &str, cluster: Cluster) -> PathBuf {
         .arg(&file)
         .arg("--out")
         .arg(&out);
-    run(&mut build);
+    // Unoptimised programs can exceed the release's size budget. It then fails, but after it has
+    // written the image.
+    let status = build.stdout(std::io::stderr()).status().expect("cargo runs");
+    assert!(boot.exists(), "{build:?}: {status}");
     boot
 }
 

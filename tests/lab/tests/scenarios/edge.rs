@@ -13,7 +13,7 @@ use kodo_tests_lab::{Cluster, Desk, Story, disk, released};
 use crate::pebble::{self, AUTHORITY, Authority, SOON};
 use crate::releases::PREVIOUS;
 
-const MEMORY_MB: u32 = 256;
+const MEMORY_MB: u32 = 320;
 /// Parts of the image that `edge.toml` does not use.
 pub(crate) const MORE: &str = r#"
 [[balancer]]
