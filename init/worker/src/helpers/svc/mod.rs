@@ -143,7 +143,7 @@ impl Helper {
                     }
                     key if key >= KEY_RUN => self.run_event(key - KEY_RUN)?,
                     key if key >= KEY_REQUESTS => {
-                        self.read_request_log(index(key - KEY_REQUESTS))?
+                        self.read_request_log(index(key - KEY_REQUESTS))?;
                     }
                     key if key >= KEY_READY => self.ready(index(key - KEY_READY))?,
                     key if key >= KEY_TALK => self.handle_agent_message(index(key - KEY_TALK))?,
