@@ -28,7 +28,7 @@ use kodo_config::cluster::{
     Agent, Cluster, Job, Member, Origin, ProbeKind, Provider, Root, ServiceKind, Volume,
 };
 use kodo_config::files::{IdHasher, modified};
-use kodo_config::start::{FIRST_USER, Identity, Launch, Start};
+use kodo_config::start::{Launch, Start, default_users};
 
 use self::patterns::Matches;
 pub use self::patterns::Patterns;
@@ -89,7 +89,7 @@ pub struct Built {
 /// The services of a cluster that have a root. `base` is the cluster file's directory.
 pub fn wanted(cluster: &Cluster, base: &Path) -> Result<Vec<Wanted>> {
     let mut all = Vec::new();
-    for ((at, service), own_user) in cluster.services.iter().enumerate().zip(FIRST_USER..) {
+    for ((at, service), own_user) in cluster.services.iter().enumerate().zip(default_users()) {
         let ServiceKind::Root(root) = &service.kind else { continue };
         let mut generated = Vec::from_iter(served::resolver(cluster));
         if service.proxies_of.is_some() {
@@ -213,8 +213,7 @@ fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress
         })?;
         start.identity = Some(identity);
     }
-    let user = start.identity.clone().unwrap_or(Identity::alone(wanted.own_user));
-    system::complete(&mut tree, &over, wanted, &user)?;
+    system::complete(&mut tree, &over, wanted, start.identity.as_ref())?;
     start.environment.entry("HOME".into()).or_insert_with(|| system::home(wanted).into());
     let launch = root.launch(&start).map_err(|why| {
         let refused = Error::new("cannot start it").because(why);

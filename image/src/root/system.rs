@@ -1,6 +1,6 @@
 //! What programs expect of any system: an account for their user, host names, and `/var/run`.
 
-use kodo_config::start::Identity;
+use kodo_config::start::{Identity, default_users};
 
 use super::{Wanted, identity, put};
 use crate::archive::{Node, Tree};
@@ -17,9 +17,14 @@ pub(super) fn complete(
     tree: &mut Tree,
     own: &Tree,
     wanted: &Wanted,
-    user: &Identity,
+    user: Option<&Identity>,
 ) -> Result<()> {
-    let (Identity { user, group, .. }, name) = (user, &wanted.name);
+    let mut accounts =
+        vec![(wanted.name.clone(), user.cloned().unwrap_or(Identity::alone(wanted.own_user)))];
+    if user.is_none() {
+        let others = default_users().filter(|id| *id != wanted.own_user);
+        accounts.extend(others.map(|id| (format!("{}-{id}", wanted.name), Identity::alone(id))));
+    }
     let mut hosts = String::new();
     if !tree
         .content("etc/hosts")
@@ -27,7 +32,7 @@ pub(super) fn complete(
     {
         hosts += "127.0.0.1 localhost\n::1 localhost ip6-localhost ip6-loopback\n";
     }
-    let line = |path, id, rest: String| {
+    let line = |path, name: &String, id, rest: String| {
         let name = if identity::has_entry(tree, path, name) {
             format!("kodo-{name}")
         } else {
@@ -36,12 +41,17 @@ pub(super) fn complete(
         (!identity::has_entry(tree, path, &format!("{id}")))
             .then(|| format!("{name}:x:{id}:{rest}\n"))
     };
-    for (path, lines) in [
-        ("etc/hosts", Some(hosts + &wanted.hosts)),
-        ("etc/passwd", line("etc/passwd", user, format!("{group}::{}:/bin/sh", home(wanted)))),
-        ("etc/group", line("etc/group", group, String::new())),
-    ] {
-        let Some(lines) = lines.filter(|_| own.get(path).is_none()) else { continue };
+    let (mut users, mut groups) = (String::new(), String::new());
+    for (name, Identity { user, group, .. }) in &accounts {
+        users.extend(line("etc/passwd", name, user, format!("{group}::{}:/bin/sh", home(wanted))));
+        groups.extend(line("etc/group", name, group, String::new()));
+    }
+    for (path, lines) in
+        [("etc/hosts", hosts + &wanted.hosts), ("etc/passwd", users), ("etc/group", groups)]
+    {
+        if lines.is_empty() || own.get(path).is_some() {
+            continue;
+        }
         let old = match tree.get(path).map(|entry| &entry.node) {
             Some(Node::File(old)) => old.trim_ascii_end(),
             // A link may lead to a file that is written at the start.

@@ -1,5 +1,7 @@
 //! Roots from images and programs, combined with overlays and files.
 
+use kodo_config::start::Identity;
+
 use super::*;
 use crate::progress::Silent;
 
@@ -60,9 +62,22 @@ fn text(tree: &Tree, path: &str) -> String {
 }
 
 #[test]
+fn service_without_a_user_has_an_account_whichever_id_its_node_gives_it() {
+    let mut root = tree();
+    system::complete(&mut root, &Tree::default(), &service("", Path::new("")), None)
+        .expect("added");
+    let users = text(&root, "etc/passwd");
+    assert!(
+        users.starts_with("mariadb:x:200:200:") && users.contains("\nmariadb-263:x:263:263:"),
+        "{users}"
+    );
+    assert!(text(&root, "etc/group").contains("\nmariadb-201:x:201:\n"));
+}
+
+#[test]
 fn hosts_and_accounts_are_completed_unless_the_operator_has_written_them() {
     let completed = |mut root: Tree, own: &Tree| {
-        system::complete(&mut root, own, &service("", Path::new("")), &Identity::alone(33))
+        system::complete(&mut root, own, &service("", Path::new("")), Some(&Identity::alone(33)))
             .expect("added");
         root
     };

@@ -38,6 +38,13 @@ pub const BYTES: usize = 32_000;
 /// The default user id of the first service; later services count up from it. The node's own
 /// processes have lower ids.
 pub const FIRST_USER: u32 = 200;
+
+/// All default user ids. A running service keeps its id when others are added or removed, so its
+/// position in the file does not tell which of these it has.
+pub fn default_users() -> impl Iterator<Item = u32> {
+    (FIRST_USER..).take(kodo_node::limits::SERVICES)
+}
+
 /// The default `PATH` of a service.
 pub const PATH: &str = "/usr/local/sbin:/usr/local/bin:/usr/sbin:/usr/bin:/sbin:/bin";
 
