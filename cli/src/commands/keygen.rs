@@ -109,7 +109,7 @@ fn make_token(name: &str, viewer: bool, file: Option<&Path>) -> Result<String, S
         add_line(file, &line)?;
         let file = file.display();
         format!(
-            "Added {name} to {file}. The token is shown only once:\n\n    {token}\n\nSet in `[admin]` of the cluster file: tokens_file = \"{file}\"\n"
+            "Added {name} to {file}. The token is shown only once:\n\n    {token}\n\nSet in `[admin]` of the cluster file: tokens_file = \"{file}\"\nIt replaces the `[[admin.token]]` tables.\n"
         )
     } else {
         let hash = secrets::hex(&secrets::sha256(&token));
