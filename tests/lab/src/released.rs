@@ -39,10 +39,7 @@ pub fn released(commit: &str, cluster: Cluster) -> PathBuf {
         .arg(&file)
         .arg("--out")
         .arg(&out);
-    // Unoptimised programs can exceed the release's size budget. It then fails, but after it has
-    // written the image.
-    let status = build.stdout(std::io::stderr()).status().expect("cargo runs");
-    assert!(boot.exists(), "{build:?}: {status}");
+    run(&mut build);
     boot
 }
 
@@ -78,7 +75,7 @@ fn cargo(tree: &std::path::Path) -> Command {
     cargo
         .current_dir(tree)
         .env_remove("CARGO_TARGET_DIR")
-        .env("KODO_QUICK", "1")
+        .env_remove("KODO_QUICK")
         .env("CARGO_INCREMENTAL", "0")
         .env("CARGO_PROFILE_DEV_DEBUG", "false");
     cargo

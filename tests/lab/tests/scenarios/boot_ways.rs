@@ -158,9 +158,9 @@ fn every_way_gives_the_same_node() {
         for _ in 0..2 {
             scope.spawn(|| {
                 while let Some((number, way)) = next() {
-                    // A node serves the image that it runs, so that way has no update.
-                    let (image, new) =
-                        if way.1 == Node { (&pair, None) } else { (&old, Some(&*new)) };
+                    let image = if way.1 == Node { &pair } else { &old };
+                    // An update does not depend on the loader. `network` has one with a BIOS.
+                    let new = (way == THROUGH_IPXE || way.1 == Disk).then_some(&*new);
                     boot(&format!("way{number}"), way, image, new);
                 }
             });

@@ -1,11 +1,11 @@
-//! Every boot medium with every firmware, with one line of output and a time for each. QEMU's BIOS
-//! cannot read disks with 4096-byte sectors.
+//! Boot media other than the plain disks of the other scenarios. UEFI starts the same files with and
+//! without Secure Boot. QEMU's BIOS cannot read disks with 4096-byte sectors.
 
 use std::time::Instant;
 
 use crate::bare::Machine;
 use crate::firmware::Firmware::{self, Bios, SecureBoot, Uefi};
-use crate::media::{CD, DISK, NVME_4K, Place, USB};
+use crate::media::{CD, NVME_4K, Place, USB};
 
 /// Runs one boot and prints the time from power-on to the first page.
 fn timed(firmware: Firmware, from: &str, start: impl FnOnce()) {
@@ -19,13 +19,8 @@ fn timed(firmware: Firmware, from: &str, start: impl FnOnce()) {
 #[ignore = "long"]
 fn every_medium_serves() {
     for (firmware, medium, name) in [
-        (Bios, DISK, "disk"),
         (Bios, USB, "USB stick"),
         (Bios, CD, "CD"),
-        (Uefi, DISK, "disk"),
-        (Uefi, NVME_4K, "NVMe disk, 4096"),
-        (Uefi, USB, "USB stick"),
-        (Uefi, CD, "CD"),
         (SecureBoot, NVME_4K, "NVMe disk, 4096"),
         (SecureBoot, USB, "USB stick"),
         (SecureBoot, CD, "CD"),
