@@ -67,6 +67,10 @@ impl Node {
                 out.write_str(" has one owner again: the other host has gone")
             });
         }
+        // The group may stop before the VIP is bound, and its ban has to end all the same.
+        if self.vips[usize::from(vip.0)] == Vip::Probing {
+            self.report(self.vip_resource(vip), report(Outcome::Cleared));
+        }
         self.cue(vip, Cue::Free);
     }
 

@@ -343,8 +343,15 @@ impl Engine {
             return false;
         }
         let in_sync = || {
-            let partner = self.partner(id).and_then(|partner| self.reported(partner));
-            let word = partner.and_then(|reported| reported.groups[id.index()]);
+            // After a stall of this node, a partner that the view has lost can still count as alive.
+            let is_current = |partner: &NodeId| {
+                self.is_member(*partner)
+                    || self.incarnation(*partner).is_some_and(|peer| {
+                        self.schedule.now < peer.fresh_at + self.config.timing.lease
+                    })
+            };
+            let partner = self.partner(id).filter(is_current);
+            let word = partner.and_then(|partner| self.reported(partner)?.groups[id.index()]);
             word.and_then(|word| word.fit).is_some_and(|said| said & SYNCED != 0)
         };
         match group.copies.own.state {

@@ -194,7 +194,13 @@ impl Engine {
             && (self.witness.is_some() || self.electorate().authority(members) == Authority::Own);
         self.reported(node).is_some_and(|reported| {
             let apart = reported.view.is_some() && reported.standing == Standing::Member;
-            reported.claim(id).may_act() || (apart && !voted)
+            // The views cannot merge while it misses a member of this one. If all of its own members hear
+            // this node, they wait, so this node need not.
+            let waits = self.config.split_brain == SplitBrain::Accept
+                && reported.mesh.contains(self.config.me)
+                && !members.minus(reported.mesh).is_empty()
+                && reported.view.is_some_and(|view| view.members.minus(self.mesh()).is_empty());
+            reported.claim(id).may_act() || (apart && !voted && !waits)
         })
     }
 

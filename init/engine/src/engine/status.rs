@@ -161,10 +161,13 @@ impl Engine {
         };
         let here = group.claim.may_act().then_some(self.config.me);
         // A node that releases the group may be heard later than its successor.
+        let is_deposed = |node: NodeId| {
+            self.claim_of(node, id).hold == Hold::Releasing && !self.is_last_holder(node, id)
+        };
         let there = self.others().filter_map(|node| {
             let claim = self.alive(node)?.reported.claim(id);
-            let is_deposed = claim.hold == Hold::Releasing && !self.is_last_holder(node, id);
-            (claim.may_act() && !is_deposed).then_some((claim.tenure, node))
+
+            (claim.may_act() && !is_deposed(node)).then_some((claim.tenure, node))
         });
         let there = there.max().map(|(_, node)| node);
         let banned = self.is_barred(id) || self.is_copy_old(id);
@@ -177,7 +180,7 @@ impl Engine {
             Phase::Stopping => RunState::Stopping,
         };
         GroupStatus {
-            holder: here.or(there),
+            holder: here.filter(|me| !is_deposed(*me)).or(there),
             epoch: group.claim.tenure.max(group.known.iter().copied().max().unwrap_or(0)),
             state,
             failures: group.failures,
