@@ -65,6 +65,8 @@ pub struct Request {
     pub lock: Option<Lock>,
     /// Whether each configuration is tested with its program.
     pub checks: bool,
+    /// Whether the roots are compressed quickly instead of well. The lab boots them uncompressed.
+    pub packs_quickly: bool,
     /// The output directory.
     pub out: PathBuf,
     /// The nodes and their contents.
@@ -81,6 +83,7 @@ impl Request {
             disk: None,
             lock: None,
             checks: true,
+            packs_quickly: false,
             out: out.to_owned(),
             plan,
         }
@@ -215,6 +218,7 @@ fn assemble(
         packed.push(match position {
             // The modules and the binaries
             0 | 2 => packed_in_cache(&archive, level, cache)?,
+            _ if request.packs_quickly => pack(&archive, QUICK_LEVEL)?,
             _ => pack(&archive, NODE_LEVEL)?,
         });
         plain.push(archive);

@@ -4,7 +4,6 @@ use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use kodo_host_tools::{Host, Result, Tools, image};
-use kodo_image::kernel;
 use kodo_image::program::Programs;
 
 /// The option that all commands have.
@@ -51,7 +50,7 @@ pub fn workspace() -> PathBuf {
 pub fn prepare(tools: &Tools) -> Result {
     let example = workspace().join("image/examples/web.toml");
     let out = workspace().join("target/lab/example");
-    image::build(&example, None, &out, kernel::Source::Apt, None, tools).map(drop)
+    image::build(&example, None, &out, tools, |_| {}).map(drop)
 }
 
 /// The directory of build results.

@@ -117,7 +117,7 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
     };
 
     let lock = args.content.lock.as_deref().map(apt::Lock::read).transpose()?;
-    let built = build_with(cluster, None, out, tools, |request| {
+    let built = build(cluster, None, out, tools, |request| {
         (request.kernel, request.disk, request.lock) = (source, disk, lock);
         request.checks = !args.content.no_check;
     })?;
@@ -169,7 +169,7 @@ pub fn for_update(cluster: &Path, out: &Path, content: &Content, tools: &Tools) 
     let source = content.kernel.source(&tools.host)?;
     let disk = disk(&Args { content: content.clone(), ..Args::default() }, None, &tools.host)?;
     let lock = content.lock.as_deref().map(apt::Lock::read).transpose()?;
-    build_with(cluster, None, out, tools, |request| {
+    build(cluster, None, out, tools, |request| {
         (request.kernel, request.disk, request.lock) = (source, disk, lock);
         request.checks = !content.no_check;
     })?;
@@ -206,17 +206,6 @@ fn disk(args: &Args, target: Option<&TargetDisk>, host: &Host) -> Result<Option<
 /// Builds an image, with progress on standard error. Other commands use this too. A `text` takes the
 /// place of the cluster file's own.
 pub fn build(
-    cluster: &Path,
-    text: Option<String>,
-    out: &Path,
-    source: kernel::Source,
-    disk: Option<Disk>,
-    tools: &Tools,
-) -> Result<Built> {
-    build_with(cluster, text, out, tools, |request| (request.kernel, request.disk) = (source, disk))
-}
-
-fn build_with(
     cluster: &Path,
     text: Option<String>,
     out: &Path,

@@ -141,7 +141,9 @@ fn start(args: &Args, tools: &Tools, home: &Path, log: &Path) -> Result<Lab> {
             let text = text.or_else(|| kodo_config::text::read(&cluster).ok());
             let text = text.map(|text| kodo_config::lab::plain(&text));
             let tools = &Tools { programs: programs(args, tools), ..tools.clone() };
-            let built = image::build(&cluster, text, &home.join("image"), source, None, tools)?;
+            let built = image::build(&cluster, text, &home.join("image"), tools, |request| {
+                (request.kernel, request.packs_quickly) = (source, true);
+            })?;
             (built.boot, Some(cluster), built.memory)
         }
     };

@@ -71,6 +71,7 @@ fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
         disk: None,
         lock: None,
         checks: true,
+        packs_quickly: false,
         out: dir.join(out),
         plan: Plan {
             source: Cluster::parse("", crate::EXAMPLE, &|_, _| Err(String::new()))

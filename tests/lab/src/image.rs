@@ -256,6 +256,7 @@ pub fn boot_json(cluster: Cluster) -> PathBuf {
             }
         }
         make(programs(), &name, &text(cluster), |request| {
+            request.packs_quickly = true;
             if cluster.tuned {
                 request.kernel = Source::Tuned;
             }
