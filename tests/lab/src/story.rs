@@ -35,7 +35,7 @@ const END: Duration = Duration::from_secs(10);
 const PRIORITY: i32 = -15;
 
 /// Memory of each machine. It is small, because a busy host has little room for larger clusters.
-const SMALL_MB: u32 = 112;
+const SMALL_MB: u32 = 128;
 
 /// More memory for a quick build of the node's program, which is larger.
 const QUICK_MB: u32 = 144;

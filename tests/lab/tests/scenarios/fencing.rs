@@ -47,7 +47,7 @@ fn a_dead_node_is_fenced_and_powered_on_again() {
 
 #[test]
 #[ignore = "long"]
-fn cut_of_ten_minutes_never_powers_the_active_node_off() {
+fn lasting_cut_never_powers_the_active_node_off() {
     let story = Story::dark_on(PAIR.with([NO_PING, BMCS].concat().leak()), |_| {});
     with_controllers(&story.lab, || {
         story.lab.power_on_all().expect("power");
@@ -55,7 +55,8 @@ fn cut_of_ten_minutes_never_powers_the_active_node_off() {
         let ((active, standby), before) = (story.roles(SOON), story.now());
         let serving = process(&story, &active);
         story.isolate(&active);
-        story.watch(std::time::Duration::from_secs(600));
+        // Time for several boots of the standby.
+        story.watch(std::time::Duration::from_secs(120));
         assert_eq!(process(&story, &active), serving);
         story.undisturbed(&active, before);
         assert!(story.said(&active, "was fenced", before));

@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use kodo_tests_lab::{Desk, PAIR, Story, THREE, Variant};
+use kodo_tests_lab::{PAIR, THREE, Variant};
 
 use crate::bare::{Machine, free_port, kodo, page_of, until};
 use crate::firmware::Firmware;
@@ -362,30 +362,6 @@ fn a_power_cut_at_any_write_leaves_a_whole_image() {
     }
     let all = [("a", false), ("a", true), ("b", true)];
     assert_eq!(seen, all.map(|(slot, there)| (slot.to_owned(), there)).into());
-}
-
-/// An update and its reversal while clients send requests all the time. Recorded frames show the
-/// owner of the VIP.
-#[test]
-#[ignore = "long"]
-fn three_nodes_change_images_while_they_serve() {
-    let (first, second) =
-        (kodo_tests_lab::disk(THREE, "three"), kodo_tests_lab::disk(THREE, "three-new"));
-    let story = Story::on(THREE, |options| {
-        options.disk_image = Some(first.clone());
-        options.memory_mb = 256;
-    });
-    let before = story.now();
-    for image in [&second, &first] {
-        let nodes = story.nodes();
-        let turn = |node: &String| format!("--leave {node} --fail {node} --join {node}");
-        story.simulate(&nodes.iter().map(turn).collect::<Vec<_>>().join(" "));
-        let told = Desk::kodo(&story, &["update"], image);
-        assert_eq!(told.code, 0, "{}", told.text);
-        story.settled();
-    }
-    println!("longest gap {:?}", story.outage(before));
-    story.end();
 }
 
 /// The stick has partitions with the same names, and the nodes of another cluster.

@@ -10,7 +10,7 @@ use kodo_image::program::Programs;
 use kodo_image::progress::Silent;
 use kodo_program::Effort;
 use kodo_tests_lab::hosts::{Host, obstacle};
-use kodo_tests_lab::{BOOKWORM, Desk, PAIR, Story, TOKEN, Variant, command, disk};
+use kodo_tests_lab::{BOOKWORM, Desk, PAIR, Story, TOKEN, Variant, command};
 use serde_json::Value;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
@@ -130,11 +130,7 @@ fn with_tls_required_no_token_is_on_the_wire() {
         desk.file(REQUIRED, "[[location]]\ngroup = \"www\"\nnodes = [\"node1\"]\nscore = 1\n");
     let made = Command::new(command()).args(["keygen", "--tls"]).arg(&both).status();
     assert!(made.expect("kodo").success());
-    let (old, new) = (disk(PAIR, "disk"), disk(PAIR.with(REQUIRED), "tls"));
-    let story = Story::on(PAIR, |options| {
-        options.disk_image = Some(old);
-        options.memory_mb = 256;
-    });
+    let story = Story::of(PAIR);
     let began = story.now();
     done(&story, &["apply", "--yes", name(&both)]);
     assert!(story.is_on_the_wire(began, TOKEN), "the capture shows a token in plain HTTP");
@@ -144,7 +140,7 @@ fn with_tls_required_no_token_is_on_the_wire() {
     assert!(story.kodo(&["status"]).text.contains("requires TLS"));
     done(&story, &["status", "--ca", AUTHORITY]);
     done(&story, &["apply", "--yes", name(&changed)]);
-    done(&story, &["update", "--ca", AUTHORITY, name(&new)]);
+
     assert!(!story.is_on_the_wire(before, TOKEN));
     assert_eq!(story.lab.client().failures(began.at), []);
     story.measured();

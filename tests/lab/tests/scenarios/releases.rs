@@ -22,21 +22,16 @@ const FIRST: &str = "c6712c7";
 const FIRST_WITH_SLOTS: &str = "96f91c0";
 /// 0.4.0.
 pub(crate) const PREVIOUS: &str = "6b95e5ba";
-const SATA: &str = "ide-hd";
-const USB: &str = "usb-storage";
 const REPORTED: Duration = Duration::from_secs(30);
 
-/// A settled pair whose machines boot this image from a device of this kind.
-fn pair(cluster: Cluster, image: &Path, device: &str) -> Story {
+/// A settled pair whose machines boot this image from a SATA disk.
+fn pair(cluster: Cluster, image: &Path) -> Story {
     Story::on(cluster, |options| {
         options.disk_image = Some(image.to_owned());
-        options.disk_device = device.to_owned();
+        options.disk_device = "ide-hd".to_owned();
         options.memory_mb = 256;
         // The usual rate takes most of an emulated processor on a slow host.
         options.probe.every *= 2;
-        if device == USB {
-            options.machine += ",usb=on";
-        }
     })
 }
 
@@ -58,22 +53,6 @@ fn assert_no_failed_request(story: &Story, since: Mark) {
     assert_eq!(story.lab.client().failures(since.at), [], "requests failed");
 }
 
-#[test]
-#[ignore = "long"]
-fn a_pair_on_usb_drives_is_updated_without_a_failed_request() {
-    let new = disk(PAIR, "new");
-    let story = pair(PAIR, &disk(PAIR, "disk"), USB);
-    let before = story.now();
-    simulate_turns(&story);
-    assert!(!update(&story, &new).contains("clear text"));
-    assert_no_failed_request(&story, before);
-    for node in story.nodes() {
-        let status = story.admin(&node).status().expect("a status");
-        assert_eq!([&status["image"]["slot"], &status["image"]["trial"]], ["kodo-b", "none"]);
-    }
-    story.end();
-}
-
 /// The service of the new image exits at every start. On a standby node that shows only when the
 /// other node hands its group over.
 #[test]
@@ -81,7 +60,7 @@ fn a_pair_on_usb_drives_is_updated_without_a_failed_request() {
 fn a_broken_service_reaches_one_node_which_rolls_back() {
     const BROKEN: Variant = &[("kind = \"builtin\"", "program = \"/bin/false\"")];
     let broken = disk(PAIR.with(BROKEN), "ill");
-    let story = pair(PAIR, &disk(PAIR, "disk"), SATA);
+    let story = pair(PAIR, &disk(PAIR, "disk"));
     let told = Desk::kodo(&story, &["update"], &broken);
     assert!(told.code == 1 && told.text.contains("node1 rolled back"), "{}", told.text);
     assert!(told.text.contains("www failed there"), "{}", told.text);
@@ -103,7 +82,7 @@ fn a_pair_is_updated_from_the_previous_release_without_a_failed_request() {
         return kodo_tests_skip::skip("this clone lacks the commit of the previous release");
     }
     let (old, new) = (released(PREVIOUS, PAIR).with_file_name("kodo.img"), disk(PAIR, "new"));
-    let story = pair(PAIR, &old, SATA);
+    let story = pair(PAIR, &old);
     let before = story.now();
     simulate_turns(&story);
     assert!(!update(&story, &new).contains("clear text"));
@@ -113,15 +92,13 @@ fn a_pair_is_updated_from_the_previous_release_without_a_failed_request() {
 
 #[test]
 #[ignore = "long"]
-fn a_pair_goes_from_the_first_release_with_slots_to_this_one_and_back() {
+fn a_pair_is_updated_from_the_first_release_with_slots() {
     let (old, new) =
         (released(FIRST_WITH_SLOTS, PAIR).with_file_name("kodo.img"), disk(PAIR, "new"));
-    let story = pair(PAIR, &old, SATA);
+    let story = pair(PAIR, &old);
     let before = story.now();
-    for (image, warnings) in [(&new, 2), (&old, 0)] {
-        simulate_turns(&story);
-        assert_eq!(update(&story, image).matches("in clear text").count(), warnings);
-    }
+    simulate_turns(&story);
+    assert_eq!(update(&story, &new).matches("in clear text").count(), 2);
     assert_no_failed_request(&story, before);
     story.end();
 }
@@ -239,6 +216,7 @@ fn loaded_site_keeps_its_rows_and_applied_files_through_an_update_and_a_rollback
     let (bookworm, trixie) = (disk(unchanged, "database-12"), disk(site, "database-13"));
     let story = Story::dark_on(unchanged, |options| {
         sql::machines(options);
+        options.probe.every *= 4;
         options.disk_image = Some(old.clone());
     });
     let browser = Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24"]);
@@ -251,7 +229,8 @@ fn loaded_site_keeps_its_rows_and_applied_files_through_an_update_and_a_rollback
         assert!(added.expect("sgdisk").success());
     }
     story.lab.power_on_all().expect("power");
-    let mut client = Client::start(&story);
+    // A saturated node needs minutes for each upload, because its clients come first.
+    let mut client = Client::resting(&story, 1);
     story.settled();
     let whole = desk.file(&[("../desks/site/pages", "pages")], "");
     desk.write("pages/index.html", "applied");

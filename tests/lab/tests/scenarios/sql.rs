@@ -65,6 +65,12 @@ pub(crate) fn machines(options: &mut Options) {
 impl Client {
     /// Waits for the database, and writes until it is dropped.
     pub(crate) fn start(story: &Story) -> Client {
+        Client::resting(story, 0)
+    }
+
+    /// The same with a pause after each connection, `rest` times as long as the connection took. That
+    /// leaves the node a share of its processor, whatever the host's speed.
+    pub(crate) fn resting(story: &Story, rest: u32) -> Client {
         story.serving(SLOW);
         let port = story.lab.client().port().expect("a VIP");
         let server = Server { port, is_mariadb: story.lab.options().service_ports == [3306] };
@@ -72,7 +78,14 @@ impl Client {
         let table = "create schema if not exists lab; create table if not exists lab.records (n int primary key)";
         story.waits("a table", SLOW, |_| server.sql(table));
         let (sender, news) = channel();
-        std::thread::spawn(move || (0..).try_for_each(|n| server.write(n * RECORDS, &sender)));
+        std::thread::spawn(move || {
+            (0..).try_for_each(|n| {
+                let began = Instant::now();
+                server.write(n * RECORDS, &sender)?;
+                std::thread::park_timeout(rest * began.elapsed());
+                Some(())
+            })
+        });
         Client { server, news, seen: Vec::new() }
     }
 
