@@ -8,7 +8,7 @@ use kodo_image::cache::Cache;
 use kodo_image::disk::{Disk, Keys, Sizes};
 use kodo_image::program::Programs;
 use kodo_image::progress::Progress;
-use kodo_image::{Built, Request, apt, artefact, kernel, plan, report};
+use kodo_image::{Built, Request, apt, artefact, plan, report};
 use std::path::{Path, PathBuf};
 
 /// Build the boot image of a cluster
