@@ -203,18 +203,18 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
 impl Part {
     /// Whether it has no time limits, and so can run at a low priority beside other tests.
     fn only_computes(&self) -> bool {
-        matches!(self.work, Work::Random | Work::Program(SIMULATION | MODEL, _))
+        matches!(self.work, Work::Xtask(_) | Work::Random | Work::Program(SIMULATION | MODEL, _))
     }
 }
 
 impl Run<'_> {
-    /// Runs the parts: first those without machines, some of them at the same time, then the others in turn.
+    /// Runs the parts: first the short ones without machines, then the others.
     fn all(&self, parts: &[&Part], tally: &mut Tally) -> Result<Vec<Outcome>> {
         // Cargo's own checks run during the installation, unless that may ask the user.
         let is_early =
             |part: &&&Part| matches!(part.work, Work::Cargo(_)) && !std::io::stdin().is_terminal();
         let (early, late) = parts.split_at(parts.iter().take_while(is_early).count());
-        let mut background_tally = tally.clone();
+
         let mut outcomes = std::thread::scope(|scope| -> Result<_> {
             let installed =
                 scope.spawn(|| install(parts, self.tools).map_err(|why| why.to_string()));
@@ -224,29 +224,42 @@ impl Run<'_> {
         })?;
         let (little, heavy): (Vec<&Part>, Vec<&Part>) =
             late.iter().partition(|part| part.needs == Needs::Little);
-        let (computing, waiting): (Vec<&Part>, Vec<&Part>) =
-            little.iter().partition(|part| part.only_computes());
         let needs_image = heavy.iter().any(|part| matches!(part.work, Work::Image));
-        if !computing.is_empty() {
+        if little.iter().any(|part| part.only_computes()) {
             self.built()?;
         }
-        // Most unit tests wait, so the processors have time for other work.
-        std::thread::scope(|scope| -> Result {
+        outcomes.extend(self.overlapped(&little, tally, || {
+            if needs_image {
+                // The part `image` reports errors.
+                let _ = Programs::checkout(workspace()).node(&kodo_program::NODE)(&mut Silent);
+            }
+        })?);
+        outcomes.extend(self.overlapped(&heavy, tally, || {})?);
+        Ok(outcomes)
+    }
+
+    /// Most tests wait, so `first` and the parts that only compute run beside them, at the lowest priority.
+    fn overlapped(
+        &self,
+        parts: &[&Part],
+        tally: &mut Tally,
+        first: impl FnOnce() + Send,
+    ) -> Result<Vec<Outcome>> {
+        let (computing, waiting): (Vec<&Part>, Vec<&Part>) =
+            parts.iter().partition(|part| part.only_computes());
+        let mut background_tally = Tally::for_this_host();
+        background_tally.record = tally.record.clone();
+        let outcomes = std::thread::scope(|scope| -> Result<_> {
             let background = scope.spawn(|| {
-                // On Linux this concerns only the thread and its children.
-                let _ = rustix::process::nice(10);
-                if needs_image {
-                    // The part `image` reports errors.
-                    let _ = Programs::checkout(workspace()).node(&kodo_program::NODE)(&mut Silent);
-                }
+                // On Linux this affects only the calling thread, and the programs that it starts.
+                let _ = rustix::process::nice(19);
+                first();
                 self.in_turn(&computing, &mut background_tally)
             });
-            outcomes.extend(self.in_turn(&waiting, tally));
-            outcomes.extend(background.join().map_err(|_| "a part panicked")?);
-            Ok(())
+            let outcomes = self.in_turn(&waiting, tally);
+            Ok([outcomes, background.join().map_err(|_| "a part panicked")?].concat())
         })?;
         tally.add(background_tally);
-        outcomes.extend(self.in_turn(&heavy, tally));
         Ok(outcomes)
     }
 
