@@ -54,6 +54,8 @@ pub(crate) struct Exclusive {
     all_reach_until: At,
     /// Until when a machine whose PID 1 did not run may still have a role.
     demotes_by: Vec<At>,
+    /// By machine whose PID 1 is stuck: when its gates have closed at the latest.
+    silent_by: Vec<Option<At>>,
 }
 
 impl Exclusive {
@@ -72,11 +74,13 @@ impl Exclusive {
             grace: vec![Duration::ZERO; machines],
             missed_boots: vec![Vec::new(); machines],
             demotes_by: vec![Duration::ZERO; machines],
+            silent_by: vec![None; machines],
         }
     }
 
     pub(crate) fn life_begins(&mut self, id: usize) {
         self.pinged[id] = None;
+        self.silent_by[id] = None;
         self.grace[id] = Duration::ZERO;
         self.missed_boots.iter_mut().for_each(|missed| missed.push(id));
         for (holds, named) in self.holds.iter_mut().zip(&mut self.named) {
@@ -123,6 +127,7 @@ impl Exclusive {
     /// Gives a machine that was paused a short time to notice. Its clocks stood still, so it trusts
     /// its lease to the end.
     pub(crate) fn ails(&mut self, now: At, id: usize, old: Ills, new: Ills) {
+        self.silent_by[id] = new.stuck.then(|| now + self.bounds[id].lease + SLACK);
         if old.still() || old.stuck {
             self.demotes_by[id] = now + self.bounds[id].release + YIELD;
         }
@@ -212,7 +217,11 @@ impl Exclusive {
         machines: &[Machine],
         hearing: &Hearing,
     ) -> Found {
+        let is_overdue = |id: usize| {
+            self.silent_by[id].is_some_and(|by| now > by) && machines[id].speaks(group, now)
+        };
         let why = match hearing.together(now, a, b, machines) {
+            _ if is_overdue(a) || is_overdue(b) => "and a stuck one has an open gate".to_owned(),
             _ if self.policy.excludes() => "where votes decide".to_owned(),
             None if self.policy == Policy::Accept || self.both_reach(now, a, b) => return None,
             None => "they do not hear each other, and not both reach the ping group".to_owned(),
