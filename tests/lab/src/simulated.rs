@@ -223,8 +223,12 @@ fn simulated(line: &str) -> Option<String> {
 
 /// Parses a line of a node's console; `None` if it does not begin a start or stop of a group.
 fn act(line: &str, node: &str) -> Option<String> {
-    const ACTS: [(&str, &str); 3] =
-        [(": starting (", "start"), (": taking over from ", "start"), (": stopping (", "stop")];
+    const ACTS: [(&str, &str); 4] = [
+        (": starting (", "start"),
+        (": resuming, ", "start"),
+        (": taking over from ", "start"),
+        (": stopping (", "stop"),
+    ];
     let (words, act) = ACTS.iter().find(|(words, _)| line.contains(words))?;
     let (before, _) = line.split_once(words)?;
     let group = before.rsplit(' ').next()?;
