@@ -141,11 +141,15 @@ fn pair_with_a_proxy_and_a_synced_directory_is_updated_and_rolled_back() {
         options.probe.every *= 4;
     });
     let mut kept = std::collections::BTreeSet::new();
-    for (image, numbers) in [(&new, 0..20), (&old, 20..40)] {
+    for (image, slot, numbers) in [(&new, "kodo-b", 0..20), (&old, "kodo-a", 20..40)] {
         kept.extend(story.writes(&story.serving(TAKEOVER), numbers));
         let before = story.now();
         simulate_turns(&story);
         update(&story, image);
+        for node in story.nodes() {
+            let status = story.admin(&node).status().expect("a status");
+            assert_eq!([&status["image"]["slot"], &status["image"]["trial"]], [slot, "none"]);
+        }
         println!("longest outage: {:?}", story.outage(before));
         assert_eq!(story.records(&story.serving(TAKEOVER)), kept);
     }
