@@ -27,6 +27,19 @@ pub fn wants_answers(lease: Now, keepalive: Now) -> bool {
     lease < keepalive * 3
 }
 
+/// How long after a granted heartbeat the next grant is overdue, on a path with this `interval`. Only
+/// then does an arbiter extend the lease.
+pub fn grant_overdue(interval: Now) -> Now {
+    interval * 5 / 2
+}
+
+/// Whether a lease may expire before an arbiter extends it, if only a path with this `interval` is left.
+pub fn is_too_slow(lease: Now, keepalive: Now, interval: Now) -> bool {
+    interval > keepalive
+        && !wants_answers(lease, keepalive)
+        && grant_overdue(interval) + ANSWER > lease
+}
+
 /// How many heartbeats in a row may get lost on every path before a healthy holder's lease ends.
 pub fn spare_beats(lease: Now, keepalive: Now) -> u128 {
     let confirmed = match wants_answers(lease, keepalive) {

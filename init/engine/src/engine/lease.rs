@@ -251,7 +251,7 @@ impl Engine {
             true => renewed + interval + PATIENCE,
             // The heartbeats of a member that receives nothing stay fresh for longer than a lease.
             false => (incarnation.fresh_at + (2 * interval).min(self.config.timing.warntime))
-                .min(renewed + interval * 5 / 2),
+                .min(renewed + timing::grant_overdue(interval)),
         })
     }
 

@@ -166,7 +166,6 @@ impl Engine {
         };
         let there = self.others().filter_map(|node| {
             let claim = self.alive(node)?.reported.claim(id);
-
             (claim.may_act() && !is_deposed(node)).then_some((claim.tenure, node))
         });
         let there = there.max().map(|(_, node)| node);

@@ -230,11 +230,11 @@ impl Checks {
     }
 
     /// Checks a gate that has closed by itself.
-    pub(crate) fn lease_lapsed(&mut self, now: At, id: usize, is_shared: bool) {
+    pub(crate) fn lease_lapsed(&mut self, now: At, id: usize, is_shared: bool, machine: &Machine) {
         if is_shared {
             self.broken("1", now, &format!("connections pass on {} after its lease", Name(id)));
         }
-        self.found(now, self.causes.lease_lapsed(now, id));
+        self.found(now, self.causes.lease_lapsed(now, id, machine));
     }
 
     /// Records that a controller has confirmed a power-off.

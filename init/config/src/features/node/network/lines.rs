@@ -2,6 +2,7 @@
 
 use core::time::Duration;
 
+use kodo_engine::timing::is_too_slow;
 use kodo_engine::{codec, limits};
 use kodo_settings::time::Show;
 use toml::Spanned;
@@ -243,6 +244,18 @@ fn pace(
         .see(&timing.deadtime, "deadtime is derived from this")
         .because(format!("deadtime must be more than two heartbeat intervals of every path; {why}"))
         .help("raise `baud` at both ends, write a longer `deadtime`, or remove the link");
+    } else if is_too_slow(timing.value.lease, keepalive, chosen) {
+        sink.note(
+            &a.span,
+            "groups may stop briefly if this serial link is the last heartbeat path",
+        )
+        .because(format!(
+            "it carries a heartbeat only every {}, and the active node's lease lasts {}. This does \
+                 not concern `split_brain = \"accept\"` or `\"fence\"`",
+            Show(chosen),
+            Show(timing.value.lease)
+        ))
+        .help("write a longer `deadtime`, or raise `baud` and omit the link's `keepalive`");
     } else if chosen > keepalive && written.is_empty() {
         sink.note(
             &a.span,
