@@ -126,6 +126,8 @@ pub(crate) struct Groups {
     pub(crate) places: Vec<Places>,
     /// Whether all groups could be read.
     pub(crate) complete: bool,
+    /// No group lacks a member because of an error that was reported.
+    pub(crate) has_all_members: bool,
     /// The place of `guarded` in the first guarded group.
     pub(crate) guarded: Option<Range<usize>>,
     /// The members of the first group that has no VIP, is not guarded, is no clone and promotes
@@ -238,6 +240,7 @@ pub(crate) fn read(
         promotes.extend(table.value.promotes.map(|text| (groups.list.len(), text)));
         groups.list.push(group);
     }
+    groups.has_all_members = complete;
     if complete {
         unused(sink, resources, &used);
     }

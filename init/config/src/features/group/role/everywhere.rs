@@ -162,6 +162,9 @@ fn refused(
         return true;
     }
     if group.members.len() == services.len() {
+        if !groups.has_all_members {
+            return true;
+        }
         sink.error(place, format!("`{own}` has no member that runs on a single node"))
             .see(&of.name, "all its members run everywhere")
             .help(
