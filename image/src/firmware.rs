@@ -74,7 +74,7 @@ pub(crate) fn offers(
 pub(crate) fn missing(absent: &[String]) -> Error {
     Error::new(format!("no firmware from {}", absent.join(", ")))
         .because("it is not free software; NICs that need it will not work")
-        .next("write `firmware = \"all\"` in `[cluster]`, and build again (without --lock)")
+        .next("if you have such NICs, write `firmware = \"all\"` in `[cluster]`, and build again (without --lock)")
 }
 
 /// The path of a packaged file in the cache.

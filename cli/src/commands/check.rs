@@ -4,7 +4,6 @@ use std::path::Path;
 
 use itertools::Itertools as _;
 use kodo_config::cluster::Origin;
-use kodo_config::report::summary;
 use kodo_config::{Cluster, text, words};
 
 use crate::cluster::service_files::check_published;
@@ -92,12 +91,8 @@ fn verdict(path: &Path, cluster: &Cluster) -> String {
     let nodes: Vec<&str> = cluster.nodes.iter().map(|node| &*node.name).collect();
     let paths = cluster.paths.iter().map(|path| &path.name).join(", ");
     let groups = cluster.groups.iter().map(|group| &group.name).join(", ");
-    let remarks = match summary(&cluster.notes) {
-        none if none.is_empty() => String::new(),
-        some => format!(", with {some}"),
-    };
     format!(
-        "{} is accepted{remarks}: cluster {}; nodes {}; heartbeats on {}; groups {}",
+        "{} is accepted: cluster {}; nodes {}; heartbeats on {}; groups {}",
         path.display(),
         cluster.name,
         words::and(&nodes),
@@ -116,12 +111,7 @@ mod tests {
         assert!(run(&path).is_ok());
         let (cluster, _) = load_with_remarks(&path).unwrap();
         let line = verdict(&path, &cluster);
-        assert!(
-            line.contains(
-                "is accepted, with 2 warnings and 2 notes: cluster web; nodes node1 and node2"
-            ),
-            "{line}"
-        );
+        assert!(line.contains("is accepted: cluster web; nodes node1 and node2"), "{line}");
         assert!(run(Path::new("no-such-file.toml")).is_err());
     }
 }

@@ -29,7 +29,7 @@ const RECIPES: Embedded = include!(concat!(env!("OUT_DIR"), "/recipes.rs"));
 const TOKENS_FILE: &str = "operators.tokens";
 /// Outside the lab, tokens are encrypted.
 const TLS: &str =
-    "tls = \"required\"                # `kodo keygen --tls FILE` creates the certificates";
+    "tls = \"required\"                # `kodo keygen --tls` creates the certificates";
 /// The secrets of services in the examples. Each gets its own random value, in this order.
 const EXAMPLE_SECRETS: [&str; 3] = ["kodo-example-root", "kodo-example-key", "kodo-example"];
 /// The path suffix of the cluster file in an example that has several files.

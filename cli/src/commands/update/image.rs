@@ -204,6 +204,9 @@ pub(crate) fn read_files(path: &Path) -> Result<(Files, Vec<Key>), String> {
 
 /// The name and the bytes of the image in slot a.
 fn read_slot(path: &Path) -> io::Result<Option<(String, Vec<u8>)>> {
+    if path.is_dir() {
+        return Err(io::Error::other("this is a directory; name the kodo.img in it"));
+    }
     let mut file = File::open(path)?;
     let mut bytes = Vec::new();
     file.seek(SeekFrom::Start(PLACE))?;

@@ -91,7 +91,7 @@ pub(super) fn check_node(status: &Status, node: &Node, concerns: &mut Vec<Proble
             Reason::OtherFiles,
             "",
             format!(
-                "{name} has other `files` for {services} than {own}: `kodo apply` gives both the same"
+                "{name} has other `files` for {services} than {own}: finish `kodo update` if one has begun, or else run `kodo apply`"
             ),
         );
     }

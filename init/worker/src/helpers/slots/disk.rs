@@ -24,7 +24,8 @@ pub(super) const TRIES: u8 = 3;
 /// After this time without a part, an upload is abandoned and another image may replace it.
 pub(super) const ABANDONED: Duration = Duration::from_secs(15);
 
-const OUT_OF_ORDER: &str = "this part does not continue the upload in progress";
+const OUT_OF_ORDER: &str =
+    "the upload was restarted or cancelled, perhaps by another `kodo update`";
 const NEVER_UP: &str = "it could not be loaded, or it crashed or hung while on trial";
 
 /// The disk that the node booted from.
