@@ -484,5 +484,5 @@ fn stays(name: &str, why: &str) -> Error {
     Error::refused(format!(
         "{name} keeps its image, because it cannot leave without an outage: {why}"
     ))
-    .hint("run this command again once `kodo status` is healthy; or add --accept-outage")
+    .hint("run this command again once that cause has ended; or add --accept-outage")
 }
