@@ -285,6 +285,13 @@ mod tests {
     use super::*;
 
     #[test]
+    fn a_directory_in_place_of_an_image_is_named_as_the_cause() {
+        let directory = tempfile::tempdir().unwrap();
+        let error = read_slot(directory.path()).unwrap_err();
+        assert_eq!(error.to_string(), "this is a directory; name the kodo.img in it");
+    }
+
+    #[test]
     fn a_node_is_followed_to_its_new_address() {
         let text = "name = 'node2'\n[[nic]]\nrole = 'crossover'\naddress = ['10.0.0.2/24']\n\
                     [[nic]]\nrole = 'lan'\naddress = ['fd00::29/64', '192.0.2.29/24']";
