@@ -1,7 +1,7 @@
 //! The engine's status: plain getters, which change nothing.
 
 use super::Engine;
-use crate::claims::{Claim, Hold};
+use crate::claims::{Claim, Hold, Verdict, judge};
 use crate::config::Config;
 use crate::counters::Counters;
 use crate::group::BanCause;
@@ -160,9 +160,13 @@ impl Engine {
             };
         };
         let here = group.claim.may_act().then_some(self.config.me);
-        // A node that releases the group may be heard later than its successor.
+        // The last report of a former holder may be older than that of its successor.
         let is_deposed = |node: NodeId| {
-            self.claim_of(node, id).hold == Hold::Releasing && !self.is_last_holder(node, id)
+            let claim = self.claim_of(node, id);
+            let supersedes =
+                |by| judge(&claim, node, &self.claim_of(by, id), by) == Verdict::Superseded;
+            (claim.hold == Hold::Releasing && !self.is_last_holder(node, id))
+                || self.config.node_ids().any(supersedes)
         };
         let there = self.others().filter_map(|node| {
             let claim = self.alive(node)?.reported.claim(id);
