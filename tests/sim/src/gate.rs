@@ -68,7 +68,7 @@ impl World {
             return self.check_inside(vip);
         }
         if old.has_lapsed(local) {
-            self.checks.lease_lapsed(now, id, old.is_shared(local), machine);
+            self.checks.lease_lapsed(now, id, old.is_shared(local), self.has_only_slow_path(id));
             let is_last = self.facts.starters.get(&group) == Some(&id);
             self.facts.interrupted.extend((is_last && !gate.is_open(local)).then_some((group, id)));
         }

@@ -8,7 +8,6 @@ use core::time::Duration;
 
 use kodo_engine::config::Timing;
 use kodo_engine::surface::Fatal;
-use kodo_engine::timing::is_too_slow;
 
 use crate::check::Found;
 use crate::clock::At;
@@ -98,13 +97,7 @@ impl Causes {
     }
 
     /// With `ping`, a holder that reaches the ping group keeps its lease, whatever its peer does.
-    pub(crate) fn lease_lapsed(&self, now: At, id: usize, machine: &Machine) -> Found {
-        let file = &machine.config.engine;
-        let Timing { lease, keepalive, .. } = file.timing;
-        // `kodo check` names such a path.
-        if file.paths.iter().any(|path| is_too_slow(lease, keepalive, path.keepalive)) {
-            return None;
-        }
+    pub(crate) fn lease_lapsed(&self, now: At, id: usize) -> Found {
         let is_harmless = |fault: &Fault| match *fault {
             Fault::Apart { on, .. } => on == On::Heartbeats || on == On::Private,
             Fault::Cut(wire) | Fault::Mute(wire, _) => wire != Wire::Host && wire != Wire::Lan(id),

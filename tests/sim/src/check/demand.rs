@@ -4,7 +4,9 @@
 //! reach each other and may decide together. Only operators' settings are read from the nodes.
 //! The exceptions are those of "While a fault lasts" in `docs/deploy/split-brain.md`.
 
+use kodo_engine::config::Timing;
 use kodo_engine::surface::MemberState;
+use kodo_engine::timing::is_too_slow;
 use kodo_engine::{Engine, GroupId, NodeId};
 
 use crate::plan::{self, Fault, Part, Policy, Rule, Wire};
@@ -40,6 +42,14 @@ impl World {
             let sides = (1..1 << cluster.nodes)
                 .map(Part)
                 .filter(|side| side.0 & holders.0 == holders.0 && self.is_side(*side));
+            // A majority that holds a group is not given up for a half with the witness either.
+            let is_majority = |side: Part| {
+                2 * side.iter().map(|id| cluster.votes(id)).sum::<u32>() > cluster.all_votes()
+            };
+            let needs_majority = cluster.policy == Policy::Witness
+                && holders.0 != 0
+                && sides.clone().any(is_majority);
+            let sides = sides.filter(|side| !needs_majority || is_majority(*side));
             let able = sides.flat_map(Part::iter).find(|id| self.could_serve(*id, group))?;
             Some((group, able))
         })
@@ -159,6 +169,24 @@ impl World {
 
     /// Whether heartbeats pass from one machine to another on any path.
     fn is_heard(&self, from: usize, to: usize) -> bool {
+        self.paths(from, to).next().is_some()
+    }
+
+    /// Whether a node of a pair has no Ethernet path to its peer, but a serial link that is too slow
+    /// for the lease. `kodo check` names such a link.
+    pub(crate) fn has_only_slow_path(&self, id: usize) -> bool {
+        let file = &self.machines[id].config.engine;
+        let Timing { lease, keepalive, .. } = file.timing;
+        let has_ethernet = |from: usize| {
+            self.machines[from].ports.iter().all(|port| port.ready && port.carrier == port.wanted)
+                && self.paths(from, 1 - from).any(|net| net != Net::Line)
+        };
+        file.paths.iter().any(|path| is_too_slow(lease, keepalive, path.keepalive))
+            && !(0..2).all(has_ethernet)
+    }
+
+    /// The networks on which heartbeats pass from one machine to another.
+    fn paths(&self, from: usize, to: usize) -> impl Iterator<Item = Net> {
         let (cluster, wires) = (&self.plan.cluster, &self.wires);
         let is_pair = cluster.nodes == 2;
         let lan = wires.carries(Wire::Lan(from), true)
@@ -176,9 +204,9 @@ impl World {
             end.peer == to
                 && wires.carries(if is_pair { Wire::Serial } else { Wire::Line(end.line) }, end.out)
         });
-        [(lan, Net::Lan), (private, Net::Private), (line, Net::Line)]
-            .into_iter()
-            .any(|(works, net)| works && wires.joined(net, from, to, true))
+        [(lan, Net::Lan), (private, Net::Private), (line, Net::Line)].into_iter().filter_map(
+            move |(works, net)| (works && wires.joined(net, from, to, true)).then_some(net),
+        )
     }
 
     /// Whether a machine and the station at a cable reach each other.

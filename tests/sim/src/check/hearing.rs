@@ -94,6 +94,13 @@ impl Hearing {
         self.fresh[by][of].map(|fresh| (fresh.life, fresh.local))
     }
 
+    /// How long the last fresh heartbeat from a machine waited for a paused receiver, whose clock
+    /// did not count that time. Without a pause, a fresh heartbeat is younger than deadtime.
+    pub(crate) fn queued(&self, by: usize, of: usize) -> Duration {
+        let age = self.fresh[by][of].map(|fresh| fresh.at - fresh.sent);
+        age.filter(|age| *age > self.deadtime[by]).unwrap_or_default()
+    }
+
     /// The send time, by its own clock, of the newest heartbeat that a machine knows another one
     /// has heard.
     pub(crate) fn support(&self, of: usize, by: usize) -> Option<Duration> {

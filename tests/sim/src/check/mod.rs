@@ -230,11 +230,13 @@ impl Checks {
     }
 
     /// Checks a gate that has closed by itself.
-    pub(crate) fn lease_lapsed(&mut self, now: At, id: usize, is_shared: bool, machine: &Machine) {
+    pub(crate) fn lease_lapsed(&mut self, now: At, id: usize, is_shared: bool, is_path_slow: bool) {
         if is_shared {
             self.broken("1", now, &format!("connections pass on {} after its lease", Name(id)));
         }
-        self.found(now, self.causes.lease_lapsed(now, id, machine));
+        if !is_path_slow {
+            self.found(now, self.causes.lease_lapsed(now, id));
+        }
     }
 
     /// Records that a controller has confirmed a power-off.

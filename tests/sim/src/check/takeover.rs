@@ -114,7 +114,7 @@ impl Takeover {
             let since = heard.map_or(Duration::ZERO, |(_, local)| local);
             // The old holder's own bound counts, whatever the taker's file says.
             let wait = self.bounds[other].wait_of(group);
-            let silent = me.clock.local(now).saturating_sub(since);
+            let silent = me.clock.local(now).saturating_sub(since) + eye.hearing.queued(id, other);
             let is_unheard_of = self.may_split && self.bound_at[group][other] + silent > now;
             if silent + ROUNDING < wait && !is_unheard_of && !self.left_out(now, id, other, eye) {
                 let (name, old, vip) = (Name(id), Name(other), Vip(group));
