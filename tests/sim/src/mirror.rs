@@ -182,12 +182,12 @@ impl World {
             }
             Step::Synced(session) => self.synced(id, session),
             Step::Cleared(session) => {
-                let serves = self.machines[id].speaks(0, self.now());
+                let knows = self.machines[id].speaks(0, self.now()) || self.is_heard(1 - id, id);
                 let copy = self.copy(id);
                 if copy.session == session && copy.link == Link::Synced {
                     copy.mark = Mark::Pair;
                     // Without its mark, a node that does not serve needs a report of its partner.
-                    copy.is_unrivalled &= serves;
+                    copy.is_unrivalled &= knows;
                 }
             }
             Step::Flagged => {

@@ -9,6 +9,7 @@ use kodo_engine::surface::MemberState;
 use kodo_engine::timing::is_too_slow;
 use kodo_engine::{Engine, GroupId, NodeId};
 
+use crate::cluster::{CROSSOVER_PORT, LAN_PORT};
 use crate::plan::{self, Fault, Part, Policy, Rule, Wire};
 use crate::wires::Net;
 use crate::world::World;
@@ -168,7 +169,7 @@ impl World {
     }
 
     /// Whether heartbeats pass from one machine to another on any path.
-    fn is_heard(&self, from: usize, to: usize) -> bool {
+    pub(crate) fn is_heard(&self, from: usize, to: usize) -> bool {
         self.paths(from, to).next().is_some()
     }
 
@@ -177,12 +178,17 @@ impl World {
     pub(crate) fn has_only_slow_path(&self, id: usize) -> bool {
         let file = &self.machines[id].config.engine;
         let Timing { lease, keepalive, .. } = file.timing;
-        let has_ethernet = |from: usize| {
-            self.machines[from].ports.iter().all(|port| port.ready && port.carrier == port.wanted)
-                && self.paths(from, 1 - from).any(|net| net != Net::Line)
+        let is_up = |port: u8| (0..2).all(|id| self.machines[id].ports[usize::from(port)].carrier);
+        let is_serial_only = |from: usize| {
+            let usable = self.paths(from, 1 - from).filter(|net| match net {
+                Net::Lan => is_up(LAN_PORT),
+                Net::Private => is_up(CROSSOVER_PORT),
+                Net::Line | Net::Mirror => (0..2).all(|id| self.machines[id].power),
+            });
+            usable.eq([Net::Line])
         };
         file.paths.iter().any(|path| is_too_slow(lease, keepalive, path.keepalive))
-            && !(0..2).all(has_ethernet)
+            && (0..2).any(is_serial_only)
     }
 
     /// The networks on which heartbeats pass from one machine to another.
