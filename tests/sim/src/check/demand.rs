@@ -179,16 +179,15 @@ impl World {
         let file = &self.machines[id].config.engine;
         let Timing { lease, keepalive, .. } = file.timing;
         let is_up = |port: u8| (0..2).all(|id| self.machines[id].ports[usize::from(port)].carrier);
-        let is_serial_only = |from: usize| {
-            let usable = self.paths(from, 1 - from).filter(|net| match net {
+        let has_ethernet = |from: usize| {
+            self.paths(from, 1 - from).any(|net| match net {
                 Net::Lan => is_up(LAN_PORT),
                 Net::Private => is_up(CROSSOVER_PORT),
-                Net::Line | Net::Mirror => (0..2).all(|id| self.machines[id].power),
-            });
-            usable.eq([Net::Line])
+                Net::Line | Net::Mirror => false,
+            })
         };
         file.paths.iter().any(|path| is_too_slow(lease, keepalive, path.keepalive))
-            && (0..2).any(is_serial_only)
+            && !(0..2).all(has_ethernet)
     }
 
     /// The networks on which heartbeats pass from one machine to another.
