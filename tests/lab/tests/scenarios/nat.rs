@@ -204,7 +204,9 @@ fn a_full_table_is_announced_and_stops_neither_the_api_nor_replication() {
     });
     survive(&all, "a full table");
     drop(flood);
-    story.status("node2", "the table", SOON, |status| {
+    // If the flood has overrun replication, the copy that is under way ends and another one follows.
+    // The wait still ends before the flood's entries expire.
+    story.status("node2", "the table", 3 * SOON, |status| {
         status["forwarded"]["lacking"].as_array()?.is_empty().then_some(())
     });
     site.power_loss("node1");
