@@ -19,8 +19,8 @@ pub(crate) fn run(yes: bool, access: &Access) -> Result<(), Error> {
     if !yes {
         confirm_takeover()?;
     }
-    let message =
-        "the silent nodes are declared dead; `kodo status` shows whether the groups start";
+    let message = "the silent nodes are declared dead; `kodo status` shows whether the groups start. \
+        A replica that MAY BE OLD stays unused";
     order::send(&client, &Order::TakeoverAnyway, message)
 }
 

@@ -102,6 +102,19 @@ impl World {
         }
     }
 
+    /// Whether a request would declare a running node of a cluster with a volume dead. The command asks
+    /// whether the silent nodes are off, and with data at stake the operator answers truthfully.
+    pub(crate) fn would_risk_data(&self, id: usize, request: &Request) -> bool {
+        let Some(node) = &self.machines[id].node else { return false };
+        let is_silent = |other: NodeId| node.engine().role_of(other).is_none();
+        matches!(request, Request::Command { command: Command::TakeoverAnyway, .. })
+            && self.plan.cluster.volume
+            && self
+                .machines
+                .iter()
+                .any(|other| other.power && is_silent(NodeId::from_index(other.plan.node)))
+    }
+
     /// Gives a new cluster file to a node. Its resources get the slots of the active file first, as
     /// in PID 1.
     #[inline(never)]

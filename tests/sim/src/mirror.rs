@@ -220,6 +220,12 @@ impl World {
         })
     }
 
+    /// Whether a machine's status shows its copy as MAY BE OLD.
+    pub(crate) fn is_shown_as_unsure(&self, id: usize) -> bool {
+        let copy = self.mirror.as_ref().and_then(|mirror| mirror.copies.get(id));
+        copy.and_then(|copy| copy.told).is_some_and(|told| told.state == CopyState::Unsure)
+    }
+
     /// Records that the copies of all machines but this one may have been overtaken, for all that
     /// their nodes can know.
     pub(crate) fn doubt_copies(&mut self, except: Option<usize>) {

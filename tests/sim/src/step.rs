@@ -148,7 +148,9 @@ impl World {
             }
             Happening::Probed(token, result) => self.step(id, Input::Probed(token, result)),
             Happening::Asked(token, request) => {
-                self.step(id, Input::Operator(token, request));
+                if !self.would_risk_data(id, &request) {
+                    self.step(id, Input::Operator(token, request));
+                }
             }
             Happening::Power(node, is_off) => self.step(id, Input::Power(node, is_off)),
             Happening::Counted(port) => {

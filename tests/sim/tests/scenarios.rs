@@ -131,6 +131,8 @@ scenarios! {
     volume_power_loss "volume-power-loss" 10,
     volume_alone "volume-alone" 10,
     volume_stale_copy "volume-stale-copy" 10,
+    volume_takeover_anyway "volume-takeover-anyway" 10,
+    volume_declared_dead_return "volume-declared-dead-return" 20,
     volume_early_death "volume-early-death" 15,
     volume_not_in_the_way "volume-not-in-the-way" 5,
     volume_cut_off "volume-cut-off" 10,

@@ -294,6 +294,7 @@ impl Engine {
             let lends = (word.claim.hold == Hold::Holding || said & STILL_LENDS != 0)
                 && said & SYNCED != 0
                 && echo.acceptance == Acceptance::Confirmed
+                && self.shares_quorum_with(sender)
                 && !self.groups[id.index()].claim.may_act();
             let sent = sent.filter(|sent| *sent >= self.groups[id.index()].copies.awake);
             let lasts = self.right_lasts(id, said & WAITS_LONG != 0);

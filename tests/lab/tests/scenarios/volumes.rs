@@ -162,6 +162,45 @@ fn an_old_copy_serves_only_by_order() {
     story.end();
 }
 
+const VOTER: &str = "[[node]]\nname = \"node3\"\nvoter = true\n[[node.nic]]\nrole = \"lan\"\n\
+    mac = \"52:54:00:00:03:01\"\naddress = [\"192.168.0.20/24\"]\n\n[[volume]]";
+
+/// The standby is cut off, and the active node writes alone. Then that node and the voter die.
+#[test]
+#[ignore = "long"]
+fn takeover_anyway_starts_no_old_replica() {
+    let with_voter = cluster(&[
+        ("split_brain = \"witness\"", "split_brain = \"quorum\""),
+        ("[witness]\naddress = \"192.168.0.5\"\nkey", "# key"),
+        ("[[volume]]", VOTER),
+    ]);
+    let story = Story::sized(with_voter, MEMORY_MB).up();
+    let (active, standby) = story.roles(SOON);
+    let replicated = story.writes(&active, 0..5);
+    story.isolate(&standby);
+    story.volume(&active, "alone", |volume| volume["copy"] == "alone");
+    story.writes(&active, 5..10);
+    for node in [&active, "node3"] {
+        story.lab.power_off(node).expect("power");
+    }
+    story.nobody_serves(SOON);
+    let survivor = story.admin(&standby).address().to_string();
+    let since = story.now();
+    assert_eq!(story.kodo(&["takeover-anyway", "--yes", "--node", &survivor]).code, 0);
+    holds_back(&story, &standby);
+    assert_eq!(story.takeovers(since), [""; 0]);
+    let status = story.kodo(&["status", "--node", &survivor]).text;
+    assert!(
+        status.contains("MAY BE OLD") && status.contains(&format!("vouch {standby}")),
+        "{status}"
+    );
+
+    volume(&story, &["vouch", &standby, "--yes"], 0, "MAY BE OLD");
+    story.served_by(&standby, SOON);
+    assert_eq!(story.records(&standby), replicated);
+    story.measured();
+}
+
 /// The only current copy dies while it is sent to the other node. That one has nothing to serve.
 #[test]
 #[ignore = "long"]

@@ -69,11 +69,19 @@ impl World {
             !machine.holds(0)
                 && is_alone()
                 && self.could_serve(*id, 0)
+                && !self.awaits_vouch(*id)
                 && machine
                     .node
                     .as_ref()
                     .is_some_and(|node| node.engine().holdup(machine.clock.local(now)).is_none())
         })
+    }
+
+    /// After `takeover-anyway`, no node is left that could confirm a replica. The status then shows it as
+    /// MAY BE OLD, and advises `vouch`.
+    fn awaits_vouch(&self, id: usize) -> bool {
+        let view = self.machines[id].node.as_ref().and_then(|node| node.engine().view());
+        view.is_some_and(|view| !view.written_off.is_empty()) && self.is_shown_as_unsure(id)
     }
 
     /// Whether a flood takes the pings on which the lease of a lone node rests.

@@ -9,20 +9,22 @@ use super::{
 };
 use crate::clock::At;
 use crate::facts::Facts;
-use crate::plan::{Fault, On, Part, Plan, Policy, Way, Wish};
+use crate::plan::{Fault, On, Part, Plan, Policy, Way, Wire, Wish};
 
 /// A pair with a witness or with power fencing, or two nodes with copies and a third one that votes.
 pub(super) fn mirrored(draft: &mut Draft) {
     match draft.rng.below(5) {
         0..3 => witness::pair(draft),
         3 => fence::pair(draft),
-        _ => {
-            draft.cluster(3, Policy::Quorum);
-            draft.plan.cluster.voters = 1;
-            draft.plan.patience = Some(ms(500));
-        }
+        _ => with_voter(draft),
     }
     with_volume(draft);
+}
+
+fn with_voter(draft: &mut Draft) {
+    draft.cluster(3, Policy::Quorum);
+    draft.plan.cluster.voters = 1;
+    draft.plan.patience = Some(ms(500));
 }
 
 pub(super) fn with_volume(draft: &mut Draft) {
@@ -43,6 +45,28 @@ pub(super) fn unreplicated() -> Fault {
 pub(super) fn cut() -> Fault {
     let (these, those) = (Part::only(0), Part::only(1));
     Fault::Apart { these, those, way: Way::Both, on: On::All }
+}
+
+/// An operator powers nodes off, and confirms that with `takeover-anyway` on the node `by`. Often
+/// that node was cut off before. The others boot again later. Returns the time of the command.
+pub(super) fn declare_dead(draft: &mut Draft, from: At, by: usize) -> At {
+    let deadtime = timing(&draft.plan).deadtime;
+    let mut off_at = from;
+    if draft.rng.chance(500) {
+        let apart = draft.rng.time(deadtime, deadtime * 4 + secs(4));
+        draft.split(from, apart, Part::only(by));
+        off_at += apart;
+    }
+    let asked_at = off_at + draft.rng.time(deadtime, deadtime * 2 + secs(2));
+    let are_all_off = draft.rng.chance(700);
+    for other in (0..draft.plan.cluster.nodes).filter(|other| *other != by) {
+        if are_all_off || draft.rng.chance(500) {
+            let back_at = asked_at + draft.rng.time(ms(1), secs(6));
+            draft.fault(off_at, back_at - off_at, Fault::PowerCut(other));
+        }
+    }
+    draft.ask(asked_at, by, Wish::TakeoverAnyway);
+    asked_at
 }
 
 /// T′, after which the other node certainly has no right to promote any more, and the time that the
@@ -118,6 +142,54 @@ pub(super) const VOLUME_STALE_COPY: Scenario = Scenario {
         let taken = facts.begun(0, dies, plan.healed).find(|tenure| tenure.machine == 1);
         expect(taken.is_none(), || format!("node2 served old data: {taken:?}"))
     },
+};
+
+/// The standby is cut off, and the primary goes on alone. Then the primary and the voter lose their
+/// power, and an operator declares them dead. The standby's replica is old, and stays unused.
+pub(super) const VOLUME_TAKEOVER_ANYWAY: Scenario = Scenario {
+    name: "volume-takeover-anyway",
+    make: |draft| {
+        with_voter(draft);
+        with_volume(draft);
+        let at = draft.moment();
+        draft.split(at, secs(10), Part::only(1));
+        draft.fault(at + secs(8), secs(12), Fault::PowerCut(0));
+        draft.fault(at + secs(8), secs(12), Fault::PowerCut(2));
+        draft.ask(at + secs(12), 1, Wish::TakeoverAnyway);
+    },
+    judge: |plan, facts, _| {
+        let agreed = facts.requests.first().and_then(|asked| asked.agreed);
+        expect(agreed == Some(true), || format!("the command: {agreed:?}"))?;
+        let taken =
+            facts.begun(0, first_from(plan), plan.healed).find(|tenure| tenure.machine == 1);
+        expect(taken.is_none(), || format!("node2 served old data: {taken:?}"))
+    },
+};
+
+/// An operator has declared the standby and the voter dead. They boot again, and are cut off from the
+/// primary at any moment of their return.
+pub(super) const VOLUME_DECLARED_DEAD_RETURN: Scenario = Scenario {
+    name: "volume-declared-dead-return",
+    make: |draft| {
+        with_voter(draft);
+        with_volume(draft);
+        let at = draft.moment();
+        let back_at = at + secs(14);
+        draft.fault(at, back_at - at, Fault::PowerCut(1));
+        draft.fault(at + secs(6), back_at - at - secs(6), Fault::PowerCut(2));
+        draft.ask(at + secs(9), 0, Wish::TakeoverAnyway);
+        let cut_at = back_at + draft.rng.time(ms(500), secs(9));
+        // Without their LAN they wait before they join, while the replicas are resynced.
+        draft.plan.cluster.private = true;
+        for node in [1, 2] {
+            draft.fault(back_at - ms(1), cut_at - back_at, Fault::Cut(Wire::Lan(node)));
+        }
+        draft.split(cut_at, secs(25), Part::only(0));
+        if draft.rng.chance(500) {
+            draft.fault(cut_at + secs(5), secs(20), Fault::PowerCut(0));
+        }
+    },
+    judge: promises_suffice,
 };
 
 /// The primary dies soon after it lost the other copy, while the other node may still take over. So it

@@ -175,6 +175,8 @@ static ALL: &[Scenario] = &[
     data::VOLUME_POWER_LOSS,
     data::VOLUME_ALONE,
     data::VOLUME_STALE_COPY,
+    data::VOLUME_TAKEOVER_ANYWAY,
+    data::VOLUME_DECLARED_DEAD_RETURN,
     data::VOLUME_EARLY_DEATH,
     data::VOLUME_NOT_IN_THE_WAY,
     data::VOLUME_CUT_OFF,

@@ -12,6 +12,9 @@
 //! - the witness votes for this node, and has not voted for the partner since this node last held
 //!   the group, or had a right to promote.
 //!
+//! The majority is one of all nodes. A node that an operator has declared dead may have been the
+//! only one to see the withdrawal.
+//!
 //! A node that has served since the partner's last report need not have received "level" itself.
 //! Older releases never report it, so only the witness proves anything about them.
 
@@ -19,7 +22,7 @@ use super::{Engine, HOPEFUL, LEVEL, RELAYS_LEVEL, RIGHT, USABLE};
 use crate::codec::Acceptance;
 use crate::membership::Authority;
 use crate::surface::{CopyState, CopyStatus, Phase};
-use crate::types::{BootId, GroupId, NodeId, Now};
+use crate::types::{BootId, GroupId, NodeId, NodeSet, Now};
 use crate::witness::{Answer, Word};
 
 /// The history of the replica here, in this incarnation.
@@ -80,6 +83,21 @@ impl Engine {
             .is_some_and(|said| said & bits != 0)
     }
 
+    /// Whether a node's last report was "level", and this node may rely on that.
+    fn has_promised_level(&self, node: NodeId, id: GroupId) -> bool {
+        self.has_reported(node, id, LEVEL) && self.shares_quorum_with(node)
+    }
+
+    /// Whether a node's lease ends when this node gets one without it. After `takeover-anyway` a node
+    /// renews its lease with fewer votes, which only the members of its view know.
+    pub(super) fn shares_quorum_with(&self, node: NodeId) -> bool {
+        let view = self.incarnation(node).and_then(|incarnation| incarnation.reported.view);
+        self.fences()
+            || view.is_none_or(|view| {
+                view.written_off.is_empty() || view.members.contains(self.config.me)
+            })
+    }
+
     /// The two nodes with a replica, each with its bit of [`RELAYS_LEVEL`].
     fn replicas(&self, id: GroupId) -> impl Iterator<Item = (NodeId, i16)> + '_ {
         let nodes = self.config.node_ids();
@@ -90,7 +108,7 @@ impl Engine {
     /// whose last report was "level".
     pub(super) fn relayed(&self, id: GroupId) -> i16 {
         self.replicas(id)
-            .filter(|(node, _)| self.has_reported(*node, id, LEVEL))
+            .filter(|(node, _)| self.has_promised_level(*node, id))
             .map(|(_, bit)| bit)
             .sum()
     }
@@ -111,7 +129,7 @@ impl Engine {
         copies.level.was_synced
             && !copies.doubted
             && self.partner(id).is_some_and(|partner| {
-                (self.has_reported(partner, id, LEVEL) || self.has_served_apart(id, partner))
+                (self.has_promised_level(partner, id) || self.has_served_apart(id, partner))
                     && (!self.awaits_vote()
                         || copies.level.witnessed.is_some()
                         || self.is_heard(partner))
@@ -141,7 +159,8 @@ impl Engine {
             self.schedule.now < self.groups[id.index()].copies.level.voted_until
         } else {
             self.counts_votes()
-                && self.electorate().authority(self.members()) == Authority::Own
+                && self.electorate_without(NodeSet::EMPTY).authority(self.members())
+                    == Authority::Own
                 && self.fellows().iter().all(relays)
         }
     }

@@ -38,6 +38,7 @@ pub(super) fn kinds(cluster: &ClusterPlan) -> Vec<Kind> {
         (only(cluster.policy == Policy::Witness, 3), witness),
         (only(cluster.policy == Policy::Fence, 1), |draft| Fault::NoFence(node(draft))),
         (only(cluster.volume, 3), |_| data::unreplicated()),
+        (only(cluster.volume, 4), |draft| Fault::Operator(node(draft), Wish::TakeoverAnyway)),
         (only(cluster.disks, 1), |draft| Fault::HungDisk(node(draft))),
         (only(cluster.servers.is_some(), 3), |draft| Fault::NoServers(node(draft))),
         (only(cluster.router.is_some(), 6), speaker),
@@ -269,9 +270,8 @@ fn maintenance(draft: &mut Draft) -> Fault {
 
 fn command(draft: &mut Draft) -> Fault {
     use Wish::{Ask, Cleanup, Drill, Online, PowerOff, Reboot, Reload, Restart, TakeoverAnyway};
-    // Declaring a living node dead may cost data, as the manual warns.
-    let risky = if draft.plan.cluster.volume { Reboot } else { TakeoverAnyway };
-    let all = [Online(node(draft)), Cleanup, PowerOff, Reboot, Ask, Restart, Reload, Drill, risky];
+    let online = Online(node(draft));
+    let all = [online, Cleanup, PowerOff, Reboot, Ask, Restart, Reload, Drill, TakeoverAnyway];
     Fault::Operator(node(draft), draft.rng.pick(&all))
 }
 

@@ -40,6 +40,9 @@ pub(super) const RANDOM: Scenario = Scenario {
                 Fault::Operator(by, Wish::Adopt(file)) => {
                     at = super::reload::reload(draft, at, file, by);
                 }
+                Fault::Operator(by, Wish::TakeoverAnyway) if draft.plan.cluster.volume => {
+                    at = super::data::declare_dead(draft, at, by);
+                }
                 _ if fault.is_instant() => {
                     draft.fault(at, ms(0), fault);
                     orders.push(fault);
