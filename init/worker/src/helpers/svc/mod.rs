@@ -16,6 +16,7 @@ mod examiner;
 mod jobs;
 mod observers;
 mod output;
+mod ports;
 mod requests;
 mod room;
 mod runs;
@@ -32,7 +33,6 @@ use kodo_node::io::{ActError, Action, Exit, ProbeError, ServiceId, Token};
 use kodo_processes::Process;
 use kodo_processes::svc::{FromSvc, ServiceSetup, ToSvc};
 use kodo_sys::poll::{Interest, Poller, Ready};
-use kodo_sys::port_guard::{Guard, Restrictions};
 use kodo_sys::process::{self, Ended};
 use kodo_sys::ready::Listener;
 use kodo_sys::signal::{Signal, SignalFd};
@@ -43,6 +43,7 @@ use self::cgroup::Tree;
 use self::child::OwnChild;
 use self::examiner::{Subject, Task};
 use self::observers::Observers;
+use self::ports::Ports;
 use self::room::Rooms;
 use self::service::{EXIT, Purpose, Service};
 use super::exit;
@@ -82,7 +83,7 @@ struct Helper {
     tree: Tree,
     /// Enforces the services' port restrictions. `None` before the first service, and after an
     /// error.
-    ports: Option<Guard>,
+    ports: Ports,
     services: Vec<Service>,
     children: [OwnChild; Process::ALL.len()],
     rooms: Rooms,
@@ -105,7 +106,7 @@ impl Helper {
             poller,
             signals,
             tree,
-            ports: None,
+            ports: Ports::default(),
             services: Vec::new(),
             children: Process::ALL.map(OwnChild::new),
             rooms: Rooms::default(),
@@ -201,14 +202,8 @@ impl Helper {
                         }
                     }
                 }
-                let unguarded =
-                    self.restrict_ports(&restrictions).err().map(|error| error.to_string());
-                self.ports.take_if(|_| unguarded.is_some());
-                self.pid1.send(&FromSvc::Fault(
-                    Reason::Setup,
-                    "the restriction of services' ports".into(),
-                    unguarded,
-                ))?;
+                self.ports.want(restrictions);
+                self.restrict_ports()?;
                 let cause = failure.map(|error| error.to_string());
                 self.pid1.send(&FromSvc::Fault(
                     Reason::Setup,
@@ -282,17 +277,18 @@ impl Helper {
         }
     }
 
-    /// Applies the port restrictions and each service's exceptions. Attaches the guard on first
-    /// use.
-    fn restrict_ports(&mut self, restrictions: &Restrictions) -> Result<()> {
-        let guard = match &mut self.ports {
-            Some(guard) => guard,
-            None if self.services.is_empty() => return Ok(()),
-            None => self.ports.insert(Guard::attach(&std::fs::File::open(self.tree.services())?)?),
-        };
-        let grants =
-            self.services.iter().map(|service| (&service.cgroup.directory, &service.setup.ports));
-        guard.set(restrictions, &Vec::from_iter(grants))
+    /// Applies the port restrictions, and raises or clears their fault. Returns whether they are in force.
+    fn restrict_ports(&mut self) -> Result<bool> {
+        let failure = self.ports.enforce(&self.tree.services(), &self.services).err();
+        let cause = failure.as_ref().map(|error| format!("{error}; no service starts without it"));
+        let subject = "the restriction of services' ports".into();
+        self.pid1.send(&FromSvc::Fault(Reason::Setup, subject, cause))?;
+        Ok(failure.is_none())
+    }
+
+    /// Whether a process of a service may start. Tries the port restrictions again if they have failed.
+    fn are_ports_restricted(&mut self) -> Result<bool> {
+        Ok(self.ports.is_current || self.restrict_ports()?)
     }
 
     fn send_to_examiner(&self, task: Task) -> Result<()> {
@@ -327,6 +323,9 @@ impl Helper {
         else {
             return self.done(token, Err(ActError::Absent));
         };
+        if matches!(action, Action::Spawn(..)) && !self.are_ports_restricted()? {
+            return self.done(token, Err(ActError::Errno(EPERM)));
+        }
         let Some(service) = self.services.get_mut(usize::from(id.0)) else {
             return self.done(token, Err(ActError::Absent));
         };
@@ -339,12 +338,6 @@ impl Helper {
             Action::Spawn(..) if service.is_exiting => {
                 service.next = Some((token, action.clone()));
                 return Ok(());
-            }
-            // Without the port guard, other hosts could reach the service's private ports.
-            Action::Spawn(..)
-                if self.ports.is_none() && !service.setup.ports.private.is_empty() =>
-            {
-                Err(ActError::Errno(EPERM))
             }
             Action::Spawn(_, reason) => match service.spawn(token, *reason) {
                 Ok(true) => {

@@ -145,6 +145,9 @@ impl Helper {
         event: &str,
         descriptors: &[Give<'_>],
     ) -> Result<Child> {
+        if !self.are_ports_restricted()? {
+            return Err(std::io::Error::other("the node cannot restrict the service's ports"));
+        }
         let service = &self.services[usize::from(id.0)];
         if service.presence == Presence::Absent || service.setup.root.is_none() {
             return Err(std::io::Error::other(
@@ -152,9 +155,7 @@ impl Helper {
             ));
         }
         let cgroup = self.tree.make_for_runs(&service.setup.name, service.setup.bounds)?;
-        if let Some(ports) = &mut self.ports {
-            ports.grant(&cgroup.directory, &service.setup.ports)?;
-        }
+        self.ports.grant(&cgroup.directory, &service.setup.ports)?;
         let child = service.run_once(command, event, &cgroup, descriptors)?;
         self.poller.add(&child.pidfd, KEY_ENDED, Interest::Read)?;
         Ok(child)

@@ -11,6 +11,7 @@ use kodo_config::start::Identity;
 use kodo_engine::surface::Reason;
 use kodo_node::io::{ActError, Action, Exit, ProbeError, ServiceId, Token};
 use kodo_processes::svc::{FromSvc, Readiness, ServiceSetup, ToSvc};
+use kodo_sys::port_guard::{Port, Restrictions, Use};
 use kodo_sys::seqpacket;
 
 use super::Helper;
@@ -90,11 +91,8 @@ fn bench_of(script: &str, edit: impl FnOnce(&mut ServiceSetup), test: impl FnOnc
     edit(&mut setup);
     let observer = ToSvc::Observer(kodo_processes::Process::Admin);
     bench.link.send_with(&observer, Some(kodo_sys::AsFd::as_fd(&output))).unwrap();
-    let services = kodo_channel::memory::encode(&(
-        vec![Some(setup)],
-        kodo_sys::port_guard::Restrictions::default(),
-    ))
-    .unwrap();
+    let services =
+        kodo_channel::memory::encode(&(vec![Some(setup)], Restrictions::default())).unwrap();
     bench.link.send_with(&ToSvc::Setup, Some(kodo_sys::AsFd::as_fd(&services))).unwrap();
     test(&mut bench);
     bench.send_request(&ToSvc::Act(Token(999), Action::Kill(WEB)));
@@ -201,6 +199,56 @@ fn a_service_knows_why_it_runs_and_its_words_and_end_are_told() {
         bench.spawn(1);
         let before = bench.until(|heard| matches!(heard, FromSvc::Exited(WEB, Exit::Code(3))));
         assert_eq!(said(&before), ["FAILOVER on node1 as 4711 in 33 44"]);
+    });
+}
+
+#[test]
+fn failed_update_of_port_restrictions_keeps_the_old_ones_and_starts_nothing() {
+    if has_run_in_own_process() {
+        return;
+    }
+    let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    let port = listener.local_addr().unwrap().port();
+    let script = format!(
+        "connect() {{ why=$(bash -c ': < /dev/tcp/127.0.0.1/{port}' 2>&1) && echo open || echo closed; }}
+        trap connect USR1; echo ready; while :; do sleep 0.01; done"
+    );
+    bench(&script, |bench| {
+        // The kernel refuses a prefix that is longer than the key.
+        let restrict = |bench: &mut Bench, prefix| {
+            let uses = vec![Use::Reach(Port::Tcp(port))];
+            let networks = vec![([127, 0, 0, 1].into(), 32), ("::1".parse().unwrap(), prefix)];
+            let restrictions = Restrictions { uses, networks };
+            let setup = kodo_channel::memory::encode(&(vec![None::<ServiceSetup>], restrictions));
+            let setup = setup.unwrap();
+            bench.link.send_with(&ToSvc::Setup, Some(kodo_sys::AsFd::as_fd(&setup))).unwrap();
+        };
+        let connects = |bench: &mut Bench, token, result: &str| {
+            bench.send_request(&ToSvc::Act(Token(token), Action::Terminate(WEB)));
+            bench.until(|heard| {
+                let FromSvc::LastOutput(lines) = heard else { return false };
+                assert_eq!(lines[0], result);
+                true
+            });
+        };
+        bench.spawn(1);
+        bench.until(says("ready"));
+        connects(bench, 2, "open");
+        restrict(bench, 128);
+        connects(bench, 3, "closed");
+        restrict(bench, 200);
+        connects(bench, 4, "closed");
+
+        bench.send_request(&ToSvc::Act(Token(5), Action::Kill(WEB)));
+        bench.until(|heard| matches!(heard, FromSvc::Done(Token(5), _)));
+        bench.send_request(&ToSvc::Act(Token(6), Action::Spawn(WEB, REASON)));
+        bench.until(|heard| {
+            let FromSvc::Done(Token(6), result) = heard else { return false };
+            assert_eq!(*result, Err(ActError::Errno(super::EPERM)));
+            true
+        });
+        restrict(bench, 128);
+        bench.spawn(7);
     });
 }
 
