@@ -7,6 +7,7 @@ mod mask;
 
 use core::fmt;
 use core::ops::Range;
+use std::collections::{HashMap, HashSet};
 
 use toml::Spanned;
 
@@ -257,10 +258,17 @@ impl<'a> Sink<'a> {
     /// All messages, the most serious first, then in the order of the file.
     pub(crate) fn finish(mut self) -> Vec<Diagnostic> {
         let mut items = core::mem::take(&mut self.items);
+        if items.is_empty() {
+            return items;
+        }
         let shown = without_secrets(self.text);
+        // Many messages may be about one long line.
+        let mut hidden = HashMap::new();
         for item in &mut items {
             self.complete(item);
-            self.remove_secrets(item, &shown);
+            let lines = whole_lines(self.text, &item.span);
+            let words = || mask::hidden_words(&self.text[lines.clone()], &shown[lines.clone()]);
+            remove_secrets(item, hidden.entry(lines.clone()).or_insert_with(words));
         }
         items.sort_by_key(|item| (item.severity, item.span.start));
         if self.more {
@@ -286,21 +294,6 @@ impl<'a> Sink<'a> {
         }
     }
 
-    /// Masks the secrets in `item`, whose texts may quote the lines that it refers to. `shown` is
-    /// the cluster file with its secrets masked.
-    fn remove_secrets(&self, item: &mut Diagnostic, shown: &str) {
-        let lines = whole_lines(self.text, &item.span);
-        let (original, shown) = (&self.text[lines.clone()], &shown[lines]);
-        if original == shown {
-            return;
-        }
-        let texts = [&mut item.label, &mut item.reason, &mut item.help].into_iter().flatten();
-        for text in texts.chain([&mut item.message]).chain(item.fix.as_mut().map(|(_, text)| text))
-        {
-            *text = mask::scrub(text, original, shown);
-        }
-    }
-
     fn clamp(&self, span: &Range<usize>) -> Range<usize> {
         let floor = |mut at: usize| {
             at = at.min(self.text.len());
@@ -318,6 +311,14 @@ impl<'a> Sink<'a> {
         let line = before.matches('\n').count() + 1;
         let column = before.rsplit('\n').next().unwrap_or_default().chars().count() + 1;
         Position { line, column }
+    }
+}
+
+/// Masks the `hidden` words in `item`, whose texts may quote the lines that it refers to.
+fn remove_secrets(item: &mut Diagnostic, hidden: &HashSet<&str>) {
+    let texts = [&mut item.label, &mut item.reason, &mut item.help].into_iter().flatten();
+    for text in texts.chain([&mut item.message]).chain(item.fix.as_mut().map(|(_, text)| text)) {
+        *text = mask::scrub(text, hidden);
     }
 }
 

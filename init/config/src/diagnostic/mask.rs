@@ -1,8 +1,12 @@
 //! Masks possible secrets in a cluster file. Uses heuristics instead of the TOML parser, because
 //! the file may have syntax errors.
 
+use std::collections::HashSet;
+
 /// The longest run of hex digits that is shown.
 const HEX_SHOWN: usize = 31;
+/// The longest name of a key or variable that stays readable among masked values.
+const NAME_SHOWN: usize = 256;
 /// The shortest part of a secret that is removed from a message.
 const SHORTEST: usize = 4;
 
@@ -25,6 +29,7 @@ fn is_name(c: char) -> bool {
 
 /// If `text` begins with `NAME =`, returns the length of that prefix, including the `=`.
 fn assignment(text: &str) -> Option<usize> {
+    let text = &text[..text.floor_char_boundary(NAME_SHOWN)];
     let quoted = text.trim_start().strip_prefix('"').and_then(|rest| rest.split_once('"'));
     let rest = quoted
         .map_or(text, |(_, rest)| rest)
@@ -34,11 +39,18 @@ fn assignment(text: &str) -> Option<usize> {
 
 /// Where the first secret value of a line begins.
 fn value_start(line: &str) -> Option<usize> {
+    let is_filler = |c| [' ', '\t', '-', '"', '\''].contains(&c);
+    let first_word = line.len() - line.trim_start_matches(is_filler).len();
+    let first_brace = line.find('{').unwrap_or(line.len());
     let mut at = 0;
     line.split_inclusive(|c| !is_name(c)).find_map(|part| {
         let name = part.trim_end_matches(|c| !is_name(c));
-        let (before, end) = (&line[..at], at + name.len());
+        let start = at;
+        let end = at + name.len();
         at += part.len();
+        if name.len() < "key".len() {
+            return None;
+        }
         // Most of these keys are valid only with the suffix `_file`, but users may omit the suffix
         // and write the secret itself.
         let is_secret = is_secret_name(name)
@@ -47,11 +59,14 @@ fn value_start(line: &str) -> Option<usize> {
                 name.trim_end_matches('s'),
                 "key" | "token" | "community" | "eab_key" | "url"
             );
+        if !is_secret {
+            return None;
+        }
         let rest = line[end..].trim_start_matches(['"', '\'']);
-        let is_key = before.trim_matches([' ', '\t', '-', '"', '\'']).is_empty()
-            || (before.contains('{') && before.trim().ends_with(['{', ',']));
+        let is_key = start <= first_word
+            || (first_brace < start && line[..start].trim_end().ends_with(['{', ',']));
         let after_sign = || Some(line.len() - rest.len() + assignment(rest)?);
-        is_secret.then(|| after_sign().or(is_key.then_some(end)))?
+        after_sign().or(is_key.then_some(end))
     })
 }
 
@@ -126,12 +141,17 @@ pub fn without_secrets(text: &str) -> String {
     replace_runs(&out, |c| c.is_ascii_hexdigit(), |run| run.len() > HEX_SHOWN)
 }
 
-/// Masks each word of `message` that occurs in the `original` text, but not in its masked form
-/// `shown`.
-pub(super) fn scrub(message: &str, original: &str, shown: &str) -> String {
-    let has =
-        |text: &str, word: &str| text.split(|c: char| !c.is_alphanumeric()).any(|own| own == word);
-    let is_secret = |word: &str| word.len() >= SHORTEST && has(original, word) && !has(shown, word);
+/// The words that occur in the `original` text, but not in its masked form `shown`.
+pub(super) fn hidden_words<'a>(original: &'a str, shown: &'a str) -> HashSet<&'a str> {
+    let words = |text: &'a str| {
+        text.split(|c: char| !c.is_alphanumeric()).filter(|word| word.len() >= SHORTEST)
+    };
+    &words(original).collect::<HashSet<_>>() - &words(shown).collect()
+}
+
+/// Masks each word of `message` that is one of the [`hidden_words`].
+pub(super) fn scrub(message: &str, hidden: &HashSet<&str>) -> String {
+    let is_secret = |word: &str| hidden.contains(word);
     // Lowercase words outside quotes are not masked: a reader could guess the missing word of the
     // sentence, and so learn the secret.
     let prose = |part| {
@@ -147,11 +167,14 @@ pub(super) fn scrub(message: &str, original: &str, shown: &str) -> String {
 
 /// Masks with `x` each run of `is_part` characters for which `is_hidden` returns true.
 fn replace_runs(text: &str, is_part: fn(char) -> bool, is_hidden: impl Fn(&str) -> bool) -> String {
-    let replace = |part: &str| {
+    let mut out = String::with_capacity(text.len());
+    for part in text.split_inclusive(|c| !is_part(c)) {
         let run = part.trim_end_matches(|c| !is_part(c));
-        if is_hidden(run) { "x".repeat(run.len()) + &part[run.len()..] } else { part.to_owned() }
-    };
-    text.split_inclusive(|c| !is_part(c)).map(replace).collect()
+        let hidden = if is_hidden(run) { run.len() } else { 0 };
+        out.extend(core::iter::repeat_n('x', hidden));
+        out.push_str(&part[hidden..]);
+    }
+    out
 }
 
 #[cfg(test)]

@@ -2,9 +2,9 @@
 
 use core::time::Duration;
 
-use chrono::DateTime;
-use croner::Cron;
+use chrono::{DateTime, Datelike as _};
 use croner::parser::{CronParser, Seconds, Year};
+use croner::{Cron, Weekday};
 use kodo_config_derive::Documented;
 use serde::Deserialize;
 use toml::Spanned;
@@ -62,8 +62,14 @@ impl Schedule {
         time.is_some_and(|time| self.0.is_time_matching(&time.naive_utc()).unwrap_or(false))
     }
 
+    /// Every combination of day, month and weekday occurs within 28 years.
     fn is_ever_due(&self) -> bool {
-        self.0.find_next_occurrence(&DateTime::UNIX_EPOCH.naive_utc(), true).is_ok()
+        let pattern = &self.0.pattern;
+        DateTime::UNIX_EPOCH.date_naive().iter_days().take(28 * 366).any(|day| {
+            let weekday = Weekday::from_days_from_sunday(day.weekday().num_days_from_sunday());
+            pattern.month_match(day.month()).unwrap_or(false)
+                && pattern.day_match(day.year(), day.month(), day.day(), weekday).unwrap_or(false)
+        })
     }
 }
 
@@ -105,7 +111,7 @@ pub(super) fn read(sink: &mut Sink<'_>, tables: Vec<Entry<Table>>) -> Vec<Job> {
             timeout: timeout?,
         })
     };
-    tables.into_iter().filter_map(job).collect()
+    tables.into_iter().take(JOBS).filter_map(job).collect()
 }
 
 /// Refuses jobs of a clone unless one of its instances is promoted, which then runs them.
