@@ -33,7 +33,15 @@ fn initialised() -> TempDir {
     for words in ["init", "keygen --tls"] {
         assert_eq!(kodo(home.path(), words).0, 0, "{words}");
     }
-    fs::create_dir(home.path().join(".lab")).unwrap();
+    home
+}
+
+/// The same for a mock, which has no TLS.
+fn initialised_for_mock() -> TempDir {
+    let home = initialised();
+    let file = home.path().join("cluster.toml");
+    let text = fs::read_to_string(&file).unwrap().replace("\"required\"", "\"off\"");
+    fs::write(file, text).unwrap();
     home
 }
 
@@ -59,19 +67,16 @@ fn offline_commands_find_the_file_here_or_by_the_option() {
 
 #[test]
 fn token_beside_the_file_comes_last_and_goes_to_no_foreign_host() {
-    let home = initialised();
+    let home = initialised_for_mock();
     let (sender, heads) = mpsc::channel();
     let node = mock::node(move |request| {
         sender.send(request.head).ok().map(|()| Response::new(200, DONE))
     });
     let words = format!("cleanup www --node {node}");
-    assert_eq!(kodo(home.path(), &words).0, 0);
-    let token = fs::read_to_string(home.path().join("operator.token")).unwrap();
-    assert!(heads.recv().unwrap().contains(token.trim()));
     command(home.path(), &words).env("KODO_TOKEN", "from-a-variable").output().unwrap();
     assert!(heads.recv().unwrap().contains("from-a-variable"));
 
-    let (code, output) = kodo(home.path(), "status --node 0.0.0.0:0");
+    let (code, output) = kodo(home.path(), &words);
     assert!(code == 64 && output.contains("does not get operator.token"), "{output}");
 }
 
@@ -83,8 +88,10 @@ fn another_cluster_than_the_named_one_is_not_changed() {
     let node = mock::node(|request| {
         Some(Response::new(200, if request.head.starts_with("GET") { STATUS } else { DONE }))
     });
-    let (code, output) =
-        kodo(initialised().path(), &format!("standby node1 --cluster cluster.toml --node {node}"));
+    let (code, output) = kodo(
+        initialised_for_mock().path(),
+        &format!("standby node1 --cluster cluster.toml --node {node} --token-file operator.token"),
+    );
     assert!(code == 1 && output.contains("of cluster shop, not of web"), "{output}");
 }
 
@@ -100,16 +107,17 @@ fn no_node_is_guessed() {
 
 #[test]
 fn interrupted_command_says_what_it_leaves() {
-    let home = initialised();
+    let home = initialised_for_mock();
     let (sender, requests) = mpsc::channel();
     let node = mock::node(move |request| {
         let _ = sender.send(());
         Some(Response::new(if request.head.starts_with("POST") { 200 } else { 503 }, DONE))
     });
-    let drain = command(home.path(), &format!("drain node1 --node {node}"))
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
+    let drain =
+        command(home.path(), &format!("drain node1 --node {node} --token-file operator.token"))
+            .stderr(Stdio::piped())
+            .spawn()
+            .unwrap();
     requests.recv().unwrap();
     Command::new("sh").args(["-c", &format!("kill -TERM {}", drain.id())]).status().unwrap();
     let output = drain.wait_with_output().unwrap();

@@ -33,7 +33,7 @@ fn every_example_is_accepted_and_has_no_published_secret() {
         let (code, said) = kodo(home.path(), &["init", "--example", name]);
         assert_eq!(code, 0, "{said}");
         let (path, text) = (home.path().join("cluster.toml"), read("cluster.toml"));
-        for file in kodo_config::files::read(home.path()).unwrap() {
+        for file in kodo_image::selection::read_all(home.path()).unwrap() {
             assert!(
                 !String::from_utf8_lossy(&file.content).contains("kodo-example"),
                 "{name}: {}",
@@ -77,7 +77,7 @@ fn every_recipe_is_copied_completely() {
         let (code, said) = kodo(home.path(), &["init", "--recipe", name]);
         assert!(code == 0 && said.contains(&format!("recipe = \"./{name}\"")), "{said}");
         let files = |path: &Path| -> Vec<_> {
-            let files = kodo_config::files::read(path).unwrap().into_iter();
+            let files = kodo_image::selection::read_all(path).unwrap().into_iter();
             files.map(|file| (file.path, file.mode & 0o100, file.content)).collect()
         };
         assert!(files(&home.path().join(name)) == files(&source), "{name}");

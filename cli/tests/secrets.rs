@@ -1,15 +1,22 @@
-//! Plants a marker in every kind of secret, and looks for it in what the commands print and write. Also
+//! Plants a marker in every kind of secret, and looks for it in what the commands print and write, and in
+//! the roots of services. Also
 //! tests the limits for input that multiplies.
 
 #![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
 
+mod common;
+
 use std::fs;
-use std::io::Read as _;
 use std::os::unix::fs::{FileExt as _, symlink};
-use std::path::Path;
 use std::process::Command;
 
+use kodo_image::apt::Repository;
+use kodo_image::archive::Node;
+use kodo_image::cache::Cache;
+use kodo_image::progress::Silent;
 use tempfile::TempDir;
+
+use self::common::{container, limited, shell};
 
 const MARKER: &str = "7301958246";
 const FILES: [&str; 9] =
@@ -55,18 +62,6 @@ user = "kodo"
 password_file = "mail"
 "#;
 
-/// Runs `kodo` within 256 MB of data and these seconds of processor time. Returns its exit code and output.
-fn limited(home: &Path, seconds: u32, arguments: &str) -> (Option<i32>, String) {
-    let script = format!("ulimit -d 262144; ulimit -t {seconds}; exec \"$0\" {arguments} 2>&1");
-    let output = Command::new("/bin/sh")
-        .args(["-c", &script, env!("CARGO_BIN_EXE_kodo")])
-        .current_dir(home)
-        .env_clear()
-        .output()
-        .unwrap();
-    (output.status.code(), String::from_utf8_lossy(&output.stdout).into_owned())
-}
-
 struct Planted {
     home: TempDir,
     text: String,
@@ -106,10 +101,11 @@ impl Planted {
         planted.write("cluster.toml", &planted.text);
         let (code, output) = planted.kodo("keygen --tls cluster.toml");
         assert_eq!(code, Some(0), "{output}");
-        for name in ["cluster.key", "operator.token", "tls/authority.key"] {
-            let line =
-                planted.read(name).lines().rfind(|line| line.len() >= 40).unwrap()[..16].to_owned();
-            planted.markers.push(line);
+        for name in ["cluster.key", "operator.token", "tls/authority.key", "tls/node1.pem"] {
+            let text = planted.read(name);
+            let secret = text.split("BEGIN PRIVATE KEY").last().unwrap();
+            let line = secret.lines().rfind(|line| line.len() >= 40).unwrap();
+            planted.markers.push(line[..16].to_owned());
         }
         planted
     }
@@ -120,6 +116,36 @@ impl Planted {
 
     fn write(&self, name: &str, text: &str) {
         fs::write(self.home.path().join(name), text).unwrap();
+    }
+
+    /// Gives the service `pages` these keys in place of its `files`.
+    fn with_pages(&self, keys: &str) {
+        self.write("cluster.toml", &self.text.replace("files = \"site\"", keys));
+    }
+
+    /// Builds the root of `pages` as for an image, and makes sure that no file has a marker. Returns
+    /// its paths.
+    fn root(&self) -> kodo_image::Result<Vec<String>> {
+        let (plan, _) = kodo_image::plan::load(&self.home.path().join("cluster.toml"))?;
+        let pages = plan.roots.iter().find(|root| root.name == "pages").unwrap();
+        let repository =
+            Repository::new(&Cache::at(self.home.path().join(".cache/kodo")), None, None);
+        let tree = kodo_image::root::build(pages, &repository, &mut Silent)?.tree;
+        for (path, entry) in tree.entries() {
+            if let Node::File(content) = &entry.node {
+                let text = String::from_utf8_lossy(content);
+                assert!(self.markers.iter().all(|marker| !text.contains(marker)), "{path}");
+            }
+        }
+        Ok(tree.entries().map(|(path, _)| path.to_owned()).collect())
+    }
+
+    /// Both `kodo check` and the build must refuse the file `name`.
+    fn refuses(&self, name: &str, case: &str) {
+        let (code, output) = self.kodo("check");
+        assert!(code == Some(1) && output.contains(&format!("{name} ")), "{case}: {output}");
+        let refusal = self.root().expect_err(case).to_string();
+        assert!(refusal.contains("the service could read it"), "{case}: {refusal}");
     }
 
     /// Runs a command, whose output must have no marker.
@@ -217,37 +243,109 @@ fn no_secret_is_published_or_offered_to_git() {
     );
 }
 
-/// The impostor has a node's address, in a network namespace of its own.
+const PROGRAM: &str = "program = '/bin/true'\nfiles_at = '/app'";
+
 #[test]
-fn host_that_poses_as_a_node_gets_no_plain_request() {
-    if !kodo_tests_skip::require_root() {
-        return;
-    }
+fn directory_of_the_cluster_can_be_a_services_files() {
     let planted = Planted::new();
-    std::thread::spawn(move || {
-        kodo_sys::process::new_network().unwrap();
-        assert!(
-            Command::new("sh")
-                .args(["-c", "ip link set lo up && ip address add 192.168.0.18 dev lo"])
-                .status()
-                .unwrap()
-                .success()
-        );
-        let impostor = std::net::TcpListener::bind("192.168.0.18:5580").unwrap();
-        let command = std::thread::spawn(move || {
-            limited(
-                planted.home.path(),
-                60,
-                "status --node 192.168.0.18 --token-file operator.token",
-            )
-        });
-        let mut first = [0];
-        impostor.accept().unwrap().0.read_exact(&mut first).unwrap();
-        command.join().unwrap();
-        assert_eq!(first, [0x16], "a TLS handshake");
-    })
-    .join()
-    .unwrap();
+    shell(
+        planted.home.path(),
+        "git init -q; git add -f cluster.key; mkdir out vendor; cp cluster.key out/initramfs.cpio.zst
+        cp cluster.key out/kodo.img; cp variables old.txt; echo '*.txt' > .kodoignore
+        touch app.py vendor/library.py; echo vendor/ >> .gitignore",
+    );
+    for keys in [
+        format!("{PROGRAM}\nfiles = '.'"),
+        "program = '/bin/true'\nfiles = { '/app' = './' }".into(),
+    ] {
+        planted.with_pages(&keys);
+        let (code, output) = planted.kodo("check");
+        let note = output.lines().find(|line| line.contains("left out")).unwrap_or_default();
+        assert!(code == Some(0) && note.contains(".git/, bgp, bmc, cluster.key"), "{output}");
+        let mut paths = planted.root().unwrap();
+        paths.retain(|path| path.starts_with("app/"));
+        let kept =
+            [".gitignore", "app.py", "tls", "tls/authority.crt", "vendor", "vendor/library.py"];
+        assert_eq!(paths, kept.map(|path| format!("app/{path}")));
+    }
+}
+
+#[test]
+fn published_variables_and_archives_beside_the_cluster_file_cause_warnings() {
+    let planted = Planted::new();
+    shell(planted.home.path(), "touch .env keys.zip kodo.img.gz app.js.gz");
+    planted.with_pages("files = '.'\nrecipe = 'nginx'");
+    let (code, output) = planted.kodo("check");
+    assert!(code == Some(0) && output.contains("download its variables: .env\n"), "{output}");
+    assert!(output.contains("secrets or data: keys.zip, kodo.img.gz\n"), "{output}");
+}
+
+#[test]
+fn no_link_or_copy_of_a_secret_reaches_a_services_root() {
+    let planted = Planted::new();
+    let home = planted.home.path();
+    shell(
+        home,
+        "mkdir -p recipe/overlay layer; cp /bin/true layer/server; echo \"program = '/bin/true'\" > recipe/recipe.toml",
+    );
+    let others =
+        ["cluster.key", "cluster.toml", "operator.token", "tls/authority.key", "tls/node1.pem"];
+    for name in FILES.iter().chain(&others) {
+        planted.with_pages(&format!("{PROGRAM}\nfiles = 'site'"));
+        for way in ["ln -sr", "ln", "cp"] {
+            shell(home, &format!("{way} {name} site/notes"));
+            planted.refuses("site/notes", &format!("{way} {name}"));
+            shell(home, "rm site/notes");
+        }
+        planted
+            .with_pages(&format!("program = '/bin/true'\nfiles = {{ '/etc/notes' = '{name}' }}"));
+        planted.refuses(name, "as a file of its own");
+
+        planted.with_pages("program = '/bin/true'\nrecipe = './recipe'");
+        shell(home, &format!("cp {name} recipe/overlay/notes"));
+        planted.refuses("overlay/notes", name);
+
+        planted.with_pages("oci = 'image.tar'");
+        shell(home, &format!("cp {name} layer/notes; tar -C layer -cf layer.tar ."));
+        container(home, 1);
+        planted.refuses("/notes in image.tar", name);
+    }
+    shell(home, "rm layer/notes; tar -C layer -cf layer.tar .");
+    container(home, 1);
+    assert!(planted.root().unwrap().contains(&"server".to_owned()));
+
+    planted.with_pages(&format!("program = '/bin/true'\nkeep = ['{}/*.key']", home.display()));
+    assert!(planted.root().unwrap_err().to_string().contains("the cluster key"));
+}
+
+#[test]
+fn keys_are_found_inside_other_files_and_images() {
+    let planted = Planted::new();
+    let home = planted.home.path();
+    planted.with_pages(&format!("{PROGRAM}\nfiles = 'site'"));
+    for name in ["cluster.key", "operator.token", "tls/authority.key", "tls/node1.pem", "bmc"] {
+        for script in [
+            format!("(seq 100000; cat {name}; seq 9)"),
+            format!("tar -c {name}"),
+            format!("tar -cz {name}"),
+            format!("sed 's/$/\\r/' {name} | iconv -t UTF-16"),
+        ] {
+            shell(home, &format!("{script} > site/notes"));
+            planted.refuses("site/notes", &script);
+        }
+    }
+    let key =
+        (cpio::NewcBuilder::new("etc/kodo/key"), std::io::Cursor::new(planted.read("cluster.key")));
+    let initramfs = cpio::write_cpio([key].into_iter(), Vec::new()).unwrap();
+    fs::write(home.join("site/notes"), zstd::encode_all(&initramfs[..], 19).unwrap()).unwrap();
+    planted.refuses("site/notes", "an initramfs");
+
+    // An application needs its database's password, and may read its own variables from a file.
+    planted.write("site/notes", "password = '7301958246-inline-variable'");
+    planted.write("site/.env", "SECRET_KEY=its-own-secret-key");
+    planted.with_pages(&format!("{PROGRAM}\nfiles = 'site'\nenvironment_file = 'site/.env'"));
+    let (code, output) = planted.kodo("check");
+    assert!(code == Some(0) && !output.contains("left out"), "{output}");
 }
 
 #[test]

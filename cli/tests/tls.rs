@@ -238,6 +238,8 @@ fn a_forgotten_authority_does_not_expose_the_token() {
         asks.send(request.head).unwrap();
         Some(Response::new(403, r#"{"error": "this node requires TLS", "hint": "--ca"}"#))
     });
+    // As in a directory without the cluster's files.
+    assert_eq!(site.run("rm", "-r cluster.toml tls").0, 0);
     let (_, text) = site.kodo(&format!("standby node1 --node {address}"));
     assert!(text.contains("requires TLS"), "{text}");
     assert!(!asked.try_iter().any(|head| head.contains("the-token")));

@@ -1,5 +1,5 @@
 //! The cache of downloads and unpacked kernels. It lies outside the checkout, is keyed by version,
-//! and never holds a secret. Items appear complete, by rename, so parallel or interrupted builds
+//! and never holds a secret of a cluster. Items appear complete, by rename, so parallel or interrupted builds
 //! leave nothing half-written.
 
 use crate::error::{Error, Result};
@@ -30,6 +30,11 @@ impl Cache {
     /// A cache in another directory.
     pub fn at(root: PathBuf) -> Self {
         Self { root }
+    }
+
+    /// Its directory.
+    pub fn root(&self) -> &Path {
+        &self.root
     }
 
     /// The complete item of this key, if cached.

@@ -34,9 +34,11 @@ pub fn check(cluster: &Cluster, file: &Path) -> Result<Vec<String>> {
         let identity = crate::served::certificate(&base.join(path)).ok();
         warnings.extend(identity.and_then(|identity| expiry(path, identity.validity())));
     }
-    for service in cluster.services.iter().filter(|service| service.proxies_of.is_none()) {
-        let files = crate::served::files(cluster, service, base).ok().flatten().unwrap_or_default();
-        for file in files.iter().filter(|file| kodo_config::files::is_certificate(&file.path)) {
+    for service in &cluster.services {
+        let selection = crate::served::select(cluster, service, base).ok().flatten();
+        let found = selection.iter().flat_map(|selection| &selection.found);
+        let certificates = found.filter(|found| kodo_config::files::is_certificate(&found.path));
+        for file in certificates.filter_map(|found| found.read().ok()) {
             let validity = Validity::of_pem(&String::from_utf8_lossy(&file.content));
             let name = format!("{} of service {}", file.path, service.name);
             warnings.extend(validity.and_then(|validity| expiry(&name, validity)));

@@ -11,11 +11,11 @@ use kodo_sealed::root::{self as format, Attributes, Item, ItemKind, Root};
 
 use crate::apt::{Lock, Repository};
 use crate::archive::{Entry, Node, Tree};
-use crate::cache::{Cache, read};
+use crate::cache::Cache;
 use crate::error::{Error, Result};
 use crate::progress::Progress;
 use crate::root::{Built, Wanted};
-use crate::{bytecode, file, root};
+use crate::{bytecode, root};
 
 /// A service's root file system, in the form in which `kodo apply` sends it to running nodes.
 #[derive(Debug)]
@@ -31,17 +31,16 @@ pub struct Deploy {
 pub fn source(root: &cluster::Root, base: &Path) -> Result<u64> {
     let origin = match root.origin.get_ref() {
         Origin::Oci(path) | Origin::Program(path) => {
-            Some(format::content(path, &read(&base.join(path))?).id)
+            let path = base.join(path);
+            let id = std::fs::File::open(&path).and_then(format::content_id);
+            Some(id.map_err(|why| Error::file("read", &path, &why))?)
         }
         Origin::Debian(_) => None,
     };
     let overlay = match &root.recipe {
-        Some(Recipe::Directory(path)) => {
-            Some(base.join(path).join("overlay")).filter(|path| path.is_dir())
-        }
+        Some(Recipe::Directory(path)) => root::recipes::own_overlay(path, base)?,
         _ => None,
     };
-    let overlay = overlay.map(|path| file::served(&path, "")).transpose()?;
     Ok(digest(&(origin, overlay.map(|files| Listing::of(&files).digest))))
 }
 

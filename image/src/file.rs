@@ -1,8 +1,5 @@
 //! The files that a cluster file brings into an image.
 
-use crate::error::{Error, Result};
-use std::path::Path;
-
 /// A file of the initramfs that comes from the cluster.
 #[derive(Clone)]
 pub(crate) struct File {
@@ -33,17 +30,6 @@ impl std::fmt::Debug for File {
     }
 }
 
-/// Adds a directory's files, links followed. `shown` is the directory's name in the cluster file.
-pub(crate) fn add_directory(
-    directory: &Path,
-    shown: &str,
-    target: &str,
-    files: &mut Vec<File>,
-) -> Result<()> {
-    files.extend(placed(served(directory, "")?, shown, target));
-    Ok(())
-}
-
 pub(crate) fn placed(
     served: Vec<kodo_config::files::File>,
     shown: &str,
@@ -55,12 +41,5 @@ pub(crate) fn placed(
         mode: file.mode,
         origin: format!("{shown}/{}", file.path),
         content: file.content,
-    })
-}
-
-/// Reads the file or directory `source`. In the returned paths, `name` takes the place of `source`.
-pub(crate) fn served(source: &Path, name: &str) -> Result<Vec<kodo_config::files::File>> {
-    kodo_config::files::read_as(source, name).map_err(|unread| {
-        Error::file("read", &unread.path, &unread.error).next("correct `files` in the cluster file")
     })
 }

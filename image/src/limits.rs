@@ -3,7 +3,13 @@
 
 /// Bytes of one service's root. Even a node with a gigabyte of memory is large.
 pub(crate) const ROOT_BYTES: u64 = 512 << 20;
-/// Files, directories and links of one root. Debian's whole base system has a tenth of this.
+/// Bytes of one service's `files`, of a recipe's overlay, and of a `program`. An initramfs must lie in
+/// the first 2 GB of memory.
+pub(crate) const FILES_BYTES: u64 = 2 << 30;
+/// Lines of a `.kodoignore`.
+pub(crate) const IGNORE_LINES: usize = 1000;
+/// Files, directories and links of one root, and of one service's `files`.
+/// Debian's whole base system has a tenth of this.
 pub(crate) const ROOT_ENTRIES: usize = 200_000;
 /// Bytes of a path in a root. The kernel's limit is 4096, and `/srv/NAME` is added in front.
 pub(crate) const PATH_BYTES: usize = 2048;

@@ -26,13 +26,11 @@ use std::path::{Path, PathBuf};
 use kodo_config::cluster::{Cluster, End, Firmware, PathKind, ServiceKind, Volume};
 use kodo_config::cluster::{Console, Image};
 use kodo_config::files::{DIRECTORY, Listing};
-use kodo_config::published::Exposed;
 use kodo_config::start::{COMMON_FILTER, FILTERS};
 use kodo_config::{Diagnostic, FileKind, Severity, seccomp};
 use kodo_sealed::slot::{Signer, signer};
 
 use crate::artefact::{self, BootNic, BootPort, BootSerial, BootWitness};
-use crate::cache::read;
 use crate::error::{Error, Result};
 use crate::file::{File, placed};
 use crate::{ports, root};
@@ -42,6 +40,8 @@ use crate::{ports, root};
 pub struct Plan {
     /// Warnings about certificates.
     pub warnings: Vec<String>,
+    /// Notes and warnings on the services' `files`.
+    pub remarks: Vec<String>,
     /// The checked cluster file, and its path.
     pub(crate) source: Cluster,
     pub(crate) path: PathBuf,
@@ -135,7 +135,7 @@ pub(crate) struct Machine {
 
 /// Reads and checks a cluster file and all files that it names. Also returns its warnings.
 pub fn load(cluster_file: &Path) -> Result<(Plan, Vec<Diagnostic>)> {
-    let text = kodo_config::text::decode(read(cluster_file)?)
+    let text = kodo_config::text::read(cluster_file)
         .map_err(|error| Error::file("read", cluster_file, &error))?;
     load_text(cluster_file, text)
 }
@@ -191,9 +191,6 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
             continue;
         };
         let directory = directory.get_ref();
-        kodo_config::published::check(&cluster, service, &served).map_err(|exposed| {
-            Error::new(format!("{name} is refused")).because(exposed.reason()).next(Exposed::REMEDY)
-        })?;
         let (path, listing) = (format!("{DIRECTORY}/{}", service.name), Listing::of(&served));
         let origin = "what the service's files are";
         files.push(File::private(&path, listing.to_bytes(), origin));
@@ -236,6 +233,7 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
         all_firmware: cluster.firmware == Firmware::All,
         image: cluster.image.clone(),
         warnings,
+        remarks: crate::served::remarks(&cluster, base),
         path: cluster_file.to_owned(),
         source: cluster,
     };
@@ -318,8 +316,7 @@ fn serial_ports(lines: &[Line<'_>], console: Console) -> Vec<BootSerial> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::cache::{make_directory, write};
-    use crate::file::add_directory;
+    use crate::cache::{make_directory, read, write};
 
     #[test]
     fn serial_ports_are_counted_from_the_console() {
@@ -399,16 +396,15 @@ mod tests {
         make_directory(&dir.path().join("css")).expect("css");
         write(&dir.path().join("css/a.css"), b"a").expect("file");
         write(&dir.path().join("index.html"), b"<p>").expect("file");
-        let mut files = Vec::new();
-        add_directory(dir.path(), "site/", "srv/web", &mut files).expect("adds");
-        files.sort_by(|a, b| a.path.cmp(&b.path));
+        let served = crate::selection::read_all(dir.path()).expect("reads");
+        let files: Vec<_> = placed(served, "site/", "srv/web").collect();
         let seen: Vec<_> =
             files.iter().map(|file| (file.path.as_str(), file.origin.as_str())).collect();
         assert_eq!(
             seen,
             [("srv/web/css/a.css", "site/css/a.css"), ("srv/web/index.html", "site/index.html")]
         );
-        let missing = add_directory(&dir.path().join("no"), "no", "srv/web", &mut files);
+        let missing = crate::selection::read_all(&dir.path().join("no"));
         assert!(missing.unwrap_err().to_string().contains("next: correct `files`"));
     }
 }

@@ -1,8 +1,8 @@
 //! The files of a service: a directory next to the cluster file, or those generated for proxies.
 //! Also checks what only the operator's host can: certificates and regular expressions.
 
-use std::collections::BTreeMap;
-use std::path::Path;
+use std::collections::BTreeSet;
+use std::path::{Path, PathBuf};
 
 use kodo_config::cluster::{Cluster, NicRole, Node, Proxy, Service};
 use kodo_config::files::{File, Listing};
@@ -10,25 +10,129 @@ use kodo_config::haproxy;
 use kodo_tls::Identity;
 
 use crate::error::{Error, Result};
+use crate::secrets::{Secrets, is_published};
+use crate::selection::{self, Found, Selection};
 
 /// The files of a service, in the order of their paths; `None` if it has none. `base` is the
-/// cluster file's directory.
+/// cluster file's directory. Fails if a file has a secret that the service must not get or publish.
 pub fn files(cluster: &Cluster, service: &Service, base: &Path) -> Result<Option<Vec<File>>> {
-    if let Some(layout) = service.layout().filter(|layout| !layout.places.is_empty()) {
-        let mut all = BTreeMap::new();
-        for (place, source) in &layout.places {
-            for file in crate::file::served(&base.join(source), &place[1..])? {
-                let path = layout.stored_at(&format!("/{}", file.path)).split_off(1);
-                all.insert(path.clone(), File { path, ..file });
+    if service.proxies_of.is_some() {
+        return generated(cluster, service, base).map(Some);
+    }
+    let read = || {
+        let Some(selection) = select(cluster, service, base)? else { return Ok(None) };
+        let secrets = Secrets::of(cluster, service, base);
+        selection.read(|found, content| search(&secrets, service, found, content)).map(Some)
+    };
+    read().map_err(|error: Error| error.within(&format!("service {}", service.name)))
+}
+
+/// Makes the checks of [`files`] with one file in memory at a time. Returns warnings.
+pub fn check(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<String>> {
+    if service.proxies_of.is_some() {
+        return generated(cluster, service, base).map(|_| Vec::new());
+    }
+    let check = || {
+        let Some(selection) = select(cluster, service, base)? else { return Ok(Vec::new()) };
+        let secrets = Secrets::of(cluster, service, base);
+        for found in &selection.found {
+            search(&secrets, service, found, &found.read()?.content)?;
+        }
+        let links = selection.outward_links.iter().map(|(link, target)| {
+            format!("the link {link:?} leaves its directory: the service gets a copy of {target:?}")
+        });
+        let missing =
+            selection.missing.iter().map(|why| format!("not searched for secrets: {why}"));
+        Ok(links.chain(missing).collect())
+    };
+    check().map_err(|error: Error| error.within(&format!("service {}", service.name)))
+}
+
+/// Notes on what the services do not get of their `files`, and warnings of what they do get.
+#[must_use]
+pub fn remarks(cluster: &Cluster, base: &Path) -> Vec<String> {
+    let mut lines = Vec::new();
+    for service in &cluster.services {
+        let Ok(Some(selection)) = select(cluster, service, base) else { continue };
+        let found = |is_meant: &dyn Fn(&str) -> bool| -> Vec<PathBuf> {
+            let meant = selection.found.iter().filter(|found| is_meant(&found.path));
+            meant.map(|found| found.source.clone()).collect()
+        };
+        // The built-in web server hides files whose names begin with a dot.
+        let variables = found(&|path| {
+            path.ends_with(".env") && service.kind.root().is_some() && is_published(service, path)
+        });
+        let archives = found(&|path| selection.has_cluster_file && is_archive(path));
+        let next = "\n  try: move them elsewhere, or name them in .kodoignore";
+        for (level, what, paths, next) in [
+            ("note", "left out of its files", &selection.left_out, ""),
+            ("warning", "clients may be able to download its variables", &variables, next),
+            ("warning", "it gets archives, which may have secrets or data", &archives, next),
+        ] {
+            if !paths.is_empty() {
+                lines.push(format!(
+                    "{level}: service {}: {what}: {}{next}",
+                    service.name,
+                    list(paths)
+                ));
             }
         }
-        return Ok(Some(all.into_values().collect()));
     }
-    match &service.files {
-        Some(_) if service.proxies_of.is_some() => generated(cluster, service, base).map(Some),
-        Some(directory) => crate::file::served(&base.join(directory.get_ref()), "").map(Some),
-        None => Ok(None),
+    lines
+}
+
+/// Whether a name is that of a backup or an image, which cannot always be searched.
+fn is_archive(path: &str) -> bool {
+    let unpacked = [".gz", ".bz2", ".xz", ".zst"].iter().find_map(|end| path.strip_suffix(end));
+    [".zip", ".7z", ".tgz", ".tar", ".img"]
+        .iter()
+        .any(|end| unpacked.unwrap_or(path).ends_with(end))
+}
+
+/// The first of these paths, for a message.
+fn list(paths: &[PathBuf]) -> String {
+    const SHOWN: usize = 20;
+    let name = |path: &PathBuf| {
+        let slash = if path.is_dir() { "/" } else { "" };
+        format!("{}{slash}", selection::shown(path).escape_debug())
+    };
+    let sorted: BTreeSet<&PathBuf> = paths.iter().collect();
+    let more = (paths.len() > SHOWN).then(|| format!("and {} more", paths.len() - SHOWN));
+    sorted.into_iter().take(SHOWN).map(name).chain(more).collect::<Vec<_>>().join(", ")
+}
+
+/// Lists the operator's files of a service; `None` if it has none.
+pub(crate) fn select(
+    cluster: &Cluster,
+    service: &Service,
+    base: &Path,
+) -> Result<Option<Selection>> {
+    let Some(directory) = service.files.as_ref().filter(|_| service.proxies_of.is_none()) else {
+        return Ok(None);
+    };
+    let mut selection = Selection::default();
+    match service.layout().filter(|layout| !layout.places.is_empty()) {
+        None => selection.add(cluster, service, base, directory.get_ref(), "")?,
+        Some(layout) => {
+            for (place, source) in &layout.places {
+                selection.add(cluster, service, base, source, &place[1..])?;
+            }
+            for found in &mut selection.found {
+                found.path = layout.stored_at(&format!("/{}", found.path)).split_off(1);
+            }
+        }
     }
+    Ok(Some(selection))
+}
+
+fn search(secrets: &Secrets, service: &Service, found: &Found, content: &[u8]) -> Result<()> {
+    let finding = if is_published(service, &found.path) {
+        secrets.find_published(&found.path, content)
+    } else {
+        secrets.find(content)
+    };
+    let remedy = "move it out of the service's `files`, or name it in .kodoignore";
+    finding.map_or(Ok(()), |finding| Err(finding.refusal(&selection::shown(&found.source), remedy)))
 }
 
 fn generated(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<File>> {

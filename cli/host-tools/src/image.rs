@@ -221,6 +221,7 @@ pub fn build(
         None => plan::load(cluster)?,
     };
     plan.warnings.iter().for_each(|warning| eprintln!("warning: {warning}"));
+    plan.remarks.iter().for_each(|line| eprintln!("{line}"));
     let mut request = Request::new(tools.programs.clone(), plan, out);
     options(&mut request);
     let (warnings, notes): (Vec<_>, Vec<_>) =

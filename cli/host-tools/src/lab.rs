@@ -5,12 +5,14 @@ use std::path::{Path, PathBuf};
 
 use kodo_config::cluster::{Cluster, Member, Origin, ProbeKind, Service};
 use kodo_image::EXAMPLE;
+use kodo_image::cache::Cache;
 use kodo_image::program::Programs;
 use kodo_program::Effort;
 use kodo_qemu::front::{self, FrontOptions, control};
 use kodo_qemu::{Accel, Boot, Lab, NicModel, Options, Script, WitnessProgram};
 
 use crate::kernel_choice::KernelChoice;
+use crate::lab_token::{self, Registration};
 use crate::{DEFAULT_FILE, Need, Result, Steps, Tools, image, lab_servers};
 
 /// The operator's token in the example cluster file, which is public.
@@ -22,8 +24,6 @@ const WITNESS_HOLD_OFF: &str = "10s";
 const STATE_MB: u64 = 640;
 /// The environment variable with an operator's token.
 const TOKEN_VARIABLE: &str = "KODO_TOKEN";
-/// The file in which `kodo init` stores the operator's token, beside the cluster file.
-pub const TOKEN_FILE: &str = "operator.token";
 
 /// Run a cluster in QEMU: no root, no bridges, virtual cables to pull
 ///
@@ -63,8 +63,8 @@ pub struct Args {
     /// Seed of the random faults on cables
     #[arg(long, default_value_t = 1)]
     seed: u64,
-    /// Operator's token for the nodes' API; by default KODO_TOKEN, operator.token beside the
-    /// cluster file, or that of the examples
+    /// With --boot: the operator's token; by default KODO_TOKEN, or that of the examples. Otherwise
+    /// the lab creates its own
     #[arg(long)]
     pub token: Option<String>,
     /// Keep running after the end of the input, for a lab in the background
@@ -82,7 +82,7 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
     let home = args.dir.clone().unwrap_or_else(|| tools.lab.clone());
     match args.command.as_slice() {
         [] => {
-            let lab = start(args, tools, &home, &home.join("log"))?;
+            let (lab, _registration) = start(args, tools, &home, &home.join("log"))?;
             let stay = args.stay;
             Ok(front::run(lab, &FrontOptions { home, stay })?)
         }
@@ -90,7 +90,7 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
             let path = Path::new(script);
             let script = Script::read(path)?;
             let name = path.file_stem().unwrap_or_default();
-            let lab = start(args, tools, &home, &home.join("runs").join(name))?;
+            let (lab, _registration) = start(args, tools, &home, &home.join("runs").join(name))?;
             Ok(front::run_script(lab, &script, &home)?)
         }
         [verb, ..] if verb == "run" => Err("`run` needs one script: see qemu/scripts".into()),
@@ -113,7 +113,7 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
 }
 
 /// Builds the image if necessary and sets up the lab. All machines are off.
-fn start(args: &Args, tools: &Tools, home: &Path, log: &Path) -> Result<Lab> {
+fn start(args: &Args, tools: &Tools, home: &Path, log: &Path) -> Result<(Lab, Registration)> {
     if control::is_running(home) {
         return Err(format!(
             "a lab is running in {} already\n  next: `kodo lab quit` ends it, --dir chooses another home",
@@ -127,6 +127,10 @@ fn start(args: &Args, tools: &Tools, home: &Path, log: &Path) -> Result<Lab> {
         }
         _ => tools.host.require(&[Need::Qemu])?,
     }
+    let token = match &args.boot {
+        Some(_) => token_of_image(args),
+        None => lab_token::create()?,
+    };
     let (boot, cluster, least) = match &args.boot {
         Some(boot) => (boot.clone(), None, 0),
         None => {
@@ -139,7 +143,7 @@ fn start(args: &Args, tools: &Tools, home: &Path, log: &Path) -> Result<Lab> {
                 );
             }
             let text = text.or_else(|| kodo_config::text::read(&cluster).ok());
-            let text = text.map(|text| kodo_config::lab::plain(&text));
+            let text = text.map(|text| with_access(&cluster, &text, &token));
             let tools = &Tools { programs: programs(args, tools), ..tools.clone() };
             let built = image::build(&cluster, text, &home.join("image"), tools, |request| {
                 (request.kernel, request.packs_quickly) = (source, true);
@@ -159,7 +163,7 @@ fn start(args: &Args, tools: &Tools, home: &Path, log: &Path) -> Result<Lab> {
         machine: args.machine.clone(),
         accel: args.accel,
         nic_model: args.nic,
-        token: Some(token(args.token.as_deref(), cluster.as_deref())),
+        token: Some(token.clone()),
         ..Options::default()
     };
     let boot = Boot::read(&boot)?;
@@ -174,7 +178,11 @@ fn start(args: &Args, tools: &Tools, home: &Path, log: &Path) -> Result<Lab> {
             None => eprintln!("{missing}"),
         }
     }
-    Ok(lab)
+    // The token of an existing image may be that of real nodes, so it is not stored.
+    let apis = lab.boot().nodes.keys().filter_map(|node| lab.admin(node).ok());
+    let addresses = apis.filter(|_| args.boot.is_none()).map(|api| api.address());
+    let registration = Registration::new(&Cache::user()?, &token, addresses)?;
+    Ok((lab, registration))
 }
 
 /// The programs for the lab. A checkout compiles the node's program quickly, unless the nodes
@@ -220,15 +228,17 @@ fn cluster(args: &Args, home: &Path) -> Result<PathBuf> {
     Ok(example)
 }
 
-/// The text of a cluster file as the lab's nodes run it, without `--real-times`.
+/// The text of the cluster file at `path` without TLS, and with the lab's token.
 #[must_use]
-pub fn adapted(path: &Path, text: &str) -> String {
-    kodo_config::lab::plain(slowed(path).as_deref().unwrap_or(text))
+pub fn with_access(path: &Path, text: &str, token: &str) -> String {
+    let load = kodo_config::secrets::beside(path);
+    kodo_config::lab::with_token(&kodo_config::lab::plain(text), token, &load)
 }
 
 /// The cluster file with the lab's times, if they are more patient than its own. With `prompt`,
 /// machines that share a few processors take each other for dead.
-fn slowed(path: &Path) -> Option<String> {
+#[must_use]
+pub fn slowed(path: &Path) -> Option<String> {
     let own = kodo_config::text::read(path).ok()?;
     let slowed = kodo_config::lab::slowed(&own)?;
     let deadtime = |text| Some(parse(path, text)?.timing.deadtime);
@@ -307,24 +317,10 @@ fn served(cluster: &Cluster) -> Option<&Service> {
         .max_by_key(|service| service.port == 80)
 }
 
-/// The first of the operator's tokens that the cluster file accepts.
-fn token(given: Option<&str>, path: Option<&Path>) -> String {
-    let read = |path: &Path| kodo_config::text::read(path).ok();
-    let stored = path.and_then(|path| read(&path.with_file_name(TOKEN_FILE)));
-    let own = [given.map(str::to_owned), std::env::var(TOKEN_VARIABLE).ok(), stored];
-    let all = own.iter().flatten().map(|token| token.trim()).chain([EXAMPLE_TOKEN]);
-    let admin = path.and_then(|path| parse(path, &read(path)?)?.admin);
-    let is_accepted = |token: &&str| {
-        let hash = kodo_config::secrets::sha256(token);
-        admin.iter().all(|admin| admin.tokens.iter().any(|known| known.sha256 == hash))
-    };
-    let token = all.into_iter().find(is_accepted).unwrap_or_else(|| {
-        eprintln!(
-            "  note: without a token of this file, the lab shows the nodes as silent; set KODO_TOKEN"
-        );
-        EXAMPLE_TOKEN
-    });
-    token.to_owned()
+/// The token for an image that the lab has not built.
+fn token_of_image(args: &Args) -> String {
+    let given = args.token.clone().or_else(|| std::env::var(TOKEN_VARIABLE).ok());
+    given.as_deref().unwrap_or(EXAMPLE_TOKEN).trim().to_owned()
 }
 
 /// Quotes an argument from the second terminal for the syntax of the lab's commands.
@@ -337,7 +333,7 @@ fn quoted(word: &String) -> String {
 
 #[cfg(test)]
 mod tests {
-    use super::{EXAMPLE, EXAMPLE_TOKEN, Path, TOKEN_FILE, parse, slowed, token};
+    use super::{Path, parse, slowed};
 
     #[test]
     fn the_lab_slows_an_example_and_never_quickens_a_file() {
@@ -349,18 +345,5 @@ mod tests {
         assert_eq!(deadtime("image/examples/web.toml"), 2_000);
         assert_eq!(deadtime("image/examples/postgresql.toml"), 2_000);
         assert_eq!(deadtime("cli/import/samples/made-heartbeat-pair/cluster.toml"), 6_000);
-    }
-
-    #[test]
-    fn the_lab_takes_the_token_that_the_file_accepts() {
-        use kodo_config::secrets::{hex, sha256};
-        let home = tempfile::tempdir().unwrap();
-        let file = home.path().join("cluster.toml");
-        std::fs::write(file.with_file_name(TOKEN_FILE), "stored\r\n").unwrap();
-        for accepted in ["given", "stored", EXAMPLE_TOKEN] {
-            let text = EXAMPLE.replace(&hex(&sha256(EXAMPLE_TOKEN)), &hex(&sha256(accepted)));
-            std::fs::write(&file, text).unwrap();
-            assert_eq!(token(Some("given"), Some(&file)), accepted);
-        }
     }
 }

@@ -4,6 +4,7 @@
 pub mod image;
 pub mod lab;
 mod lab_servers;
+pub mod lab_token;
 
 mod host;
 mod kernel_choice;

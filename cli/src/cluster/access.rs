@@ -2,6 +2,8 @@
 //!
 //! Order of precedence: options, environment variables, the cluster file and the files beside it.
 
+mod authority;
+
 use std::env;
 use std::net::{IpAddr, SocketAddr, ToSocketAddrs as _};
 use std::path::{Path, PathBuf};
@@ -9,12 +11,12 @@ use std::sync::{Arc, Once, OnceLock};
 
 use clap::Args;
 use itertools::Itertools as _;
-use kodo_config::cluster::{Cluster, NicRole, Node, TlsMode};
-use kodo_host_tools::lab::TOKEN_FILE;
+use kodo_config::cluster::{Cluster, NicRole, Node};
+use kodo_config::secrets::OPERATOR_TOKEN;
+use kodo_host_tools::lab_token;
 
 use crate::cluster::client::{Authority, Client, Login};
 use crate::error::Error;
-use crate::local::api_certificates::Certificates;
 use crate::local::cluster_file::{DEFAULT_FILE, load_without_secrets};
 use crate::local::tools::LAB;
 
@@ -22,6 +24,10 @@ use crate::local::tools::LAB;
 const TOKEN: &str = "KODO_TOKEN";
 /// The heading of the options that only commands for running nodes need.
 pub(crate) const CONNECTION: &str = "Connection options";
+
+/// What to do about a cluster file that cannot be read.
+const WITHOUT_THE_FILE: &str = "correct the file. Until then, pass only --node ADDR, --token-file FILE and \
+    --ca FILE; for nodes without TLS, pass --node and KODO_TOKEN outside the cluster's directory";
 
 /// How to reach a node.
 #[derive(Clone, Debug, Args)]
@@ -125,7 +131,11 @@ impl Access {
                 return Err(Error::usage(format!("this directory has no {DEFAULT_FILE}, and no node was named")).hint("go to the cluster's directory, or pass --cluster FILE, --node ADDR or KODO_NODE"));
             }
             Err(report) => {
-                return Err(Error::usage(format!("cannot read the nodes from {}:\n{report}", self.file().display())).hint("correct the file, or pass only --node ADDR, --token-file FILE and, with TLS, --ca FILE"));
+                return Err(Error::usage(format!(
+                    "cannot read the nodes from {}:\n{report}",
+                    self.file().display()
+                ))
+                .hint(WITHOUT_THE_FILE));
             }
         };
         if let Some(Target { label, .. }) =
@@ -205,7 +215,7 @@ impl Access {
     }
 
     pub(crate) fn login(&self) -> Result<Login, Error> {
-        let login = self.login_or(self.required_authority().as_deref())?;
+        let login = self.login_or(None)?;
         if self.is_changing && self.is_verified.set(()).is_ok() {
             self.verify_cluster(&login)?;
         }
@@ -233,27 +243,38 @@ impl Access {
         }
     }
 
-    /// The path of the cluster's certificate authority, if the cluster file requires TLS and the
-    /// command targets its nodes. Without this, a host posing as a node could offer plain HTTP and
-    /// receive the token.
-    fn required_authority(&self) -> Option<PathBuf> {
-        let cluster = self.loaded().ok()?;
-        let certificates =
-            Certificates::of(cluster, self.file()).filter(|own| own.mode() == TlsMode::Required)?;
-        let is_meant = self.node.is_empty()
-            || self.node.iter().any(|name| matches_node(cluster, name.trim()).contains(&true));
-        is_meant.then(|| certificates.authority())
+    /// The token of the running lab whose nodes `--node` names.
+    pub(crate) fn lab_token(&self) -> Option<String> {
+        let mut tokens = self.node.iter().map(|name| lab_token::at(name.trim().parse().ok()?));
+        tokens.all_equal_value().ok()?
     }
 
-    /// The same, with an authority for the case that the operator named none.
+    /// A login without the check of the cluster's name. `authority` applies if the operator named none.
     pub(crate) fn login_or(&self, authority: Option<&Path>) -> Result<Login, Error> {
-        let named = self.ca.as_deref().filter(|path| !path.is_empty()).map(Path::new);
-        self.login_with(named.or(authority))
+        if let Some(token) = self.lab_token() {
+            // A named token is used to try its role, where it may travel in clear text.
+            let is_named = self.token_file.is_some() || env::var_os(TOKEN).is_some();
+            if is_named && matches!(self.authority(), Ok(None)) {
+                return self.login_with(None);
+            } else if is_named {
+                static NOTED: Once = Once::new();
+                NOTED.call_once(|| eprintln!("note: the lab has no TLS, so its own token is used"));
+            }
+            return Ok(Login::new(token, None));
+        }
+        match self.named_authority().or(authority) {
+            Some(authority) => self.login_with(Some(authority)),
+            None => self.login_with(self.authority()?.as_deref()),
+        }
     }
 
     /// Builds a login that trusts the certificate authority in the file `authority`, even if the
     /// operator named another one.
-    pub(crate) fn login_with(&self, authority: Option<&Path>) -> Result<Login, Error> {
+    pub(crate) fn login_trusting(&self, authority: &Path) -> Result<Login, Error> {
+        self.login_with(Some(authority))
+    }
+
+    fn login_with(&self, authority: Option<&Path>) -> Result<Login, Error> {
         let trust = |file: &Path| {
             let refused = |why: &dyn std::fmt::Display| {
                 Error::usage(format!(
@@ -287,10 +308,9 @@ impl Access {
     }
 
     /// The path of the token file beside the cluster file. Fails unless every target is a node of
-    /// that cluster or a trusted loopback address. Loopback is trusted if this directory has a lab,
-    /// or if `--ca` verifies the far end of a tunnel.
+    /// that cluster, or a loopback address at which TLS verifies the far end of a tunnel.
     fn default_token_file(&self) -> Result<PathBuf, Error> {
-        let file = self.file().with_file_name(TOKEN_FILE);
+        let file = self.file().with_file_name(OPERATOR_TOKEN);
         let hint = "--token-file FILE, or KODO_TOKEN in the environment";
         if !file.exists() {
             return Err(Error::usage(format!(
@@ -299,8 +319,7 @@ impl Access {
             ))
             .hint(hint));
         }
-        let trusts_loopback =
-            Path::new(LAB).exists() || self.ca.as_ref().is_some_and(|file| !file.is_empty());
+        let trusts_loopback = self.authority()?.is_some();
         let is_trusted = |name: &str| {
             self.loaded().is_ok_and(|cluster| {
                 matches_node(cluster, name).into_iter().all_equal_value() == Ok(true)
@@ -321,7 +340,7 @@ impl Access {
                     ),
                 };
                 Err(Error::usage(why)
-                    .hint(format!("another host does not get {TOKEN_FILE}, and needs {hint}")))
+                    .hint(format!("another host does not get {OPERATOR_TOKEN}, and needs {hint}")))
             }
         }
     }

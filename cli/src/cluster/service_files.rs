@@ -8,7 +8,8 @@ use kodo_api::{self as api, Status};
 use kodo_config::cluster::Service;
 use kodo_config::files::{File, Id, LARGEST, Listing};
 use kodo_config::words::and;
-use kodo_config::{Cluster, haproxy, published};
+use kodo_config::{Cluster, haproxy};
+use kodo_image::served;
 
 use crate::cluster::nodes::{Node, Nodes};
 use crate::error::Error;
@@ -17,57 +18,34 @@ use crate::local::api_certificates;
 /// For each service, its files and their listing.
 pub(crate) struct ServiceFiles(BTreeMap<String, (Vec<File>, Listing)>);
 
+/// The directory of the cluster file at `path`.
+fn base(path: &Path) -> &Path {
+    path.parent().unwrap_or(Path::new(""))
+}
+
 /// Reads the files of a service of the cluster file at `path`. `None` if it has no `files`.
 fn read(path: &Path, cluster: &Cluster, service: &Service) -> Option<Result<Vec<File>, String>> {
-    let files = kodo_image::served::files(cluster, service, path.parent().unwrap_or(Path::new("")));
-    files.map_err(|error| format!("service {}: {error}", service.name)).transpose()
+    served::files(cluster, service, base(path)).map_err(|error| error.to_string()).transpose()
 }
 
-/// For `kodo check`: searches the files that services publish for secrets, and returns warnings.
-/// Unreadable files cause only a warning, because they may be generated later; for a proxy they are
-/// an error.
+/// For `kodo check`: checks all that the services get from this host. Returns warnings and notes.
 ///
 /// # Errors
-/// The file that would publish a secret.
-pub(crate) fn check_published(path: &Path, cluster: &Cluster) -> Result<String, String> {
-    let mut warnings = String::new();
+/// The file that cannot be used, is beyond a limit, or would give a secret away.
+pub(crate) fn check(path: &Path, cluster: &Cluster) -> kodo_image::Result<String> {
+    let mut remarks = String::new();
     for service in &cluster.services {
-        match read(path, cluster, service) {
-            None => {}
-            Some(Err(why)) if service.proxies_of.is_some() => return Err(why),
-            Some(Err(why)) => _ = writeln!(warnings, "warning: not searched for secrets: {why}"),
-            Some(Ok(files)) => {
-                published::check(cluster, service, &files).map_err(|why| why.to_string())?;
-            }
+        for warning in served::check(cluster, service, base(path))? {
+            let _ = writeln!(remarks, "warning: {warning}");
         }
-        let places =
-            Vec::from_iter(service.layout().into_iter().flat_map(|layout| layout.places.values()));
-        let directory =
-            service.files.iter().filter(|_| places.is_empty()).map(toml::Spanned::get_ref);
-        for source in directory
-            .chain(places.iter().copied())
-            .filter_map(|source| path.with_file_name(source).canonicalize().ok())
-        {
-            warn_of_outward_links(&source, &source, &mut warnings);
-        }
+        kodo_image::root::inputs::check(cluster, service, base(path))?;
     }
-    Ok(warnings)
+    Ok(remarks + &notes(path, cluster))
 }
 
-/// Warns of each symbolic link below `directory` whose target is not below `top`.
-fn warn_of_outward_links(top: &Path, directory: &Path, warnings: &mut String) {
-    for path in directory.read_dir().into_iter().flatten().flatten().map(|entry| entry.path()) {
-        if !path.is_symlink() {
-            warn_of_outward_links(top, &path, warnings);
-        } else if let Some(target) =
-            path.canonicalize().ok().filter(|target| !target.starts_with(top))
-        {
-            let _ = writeln!(
-                warnings,
-                "warning: the link {path:?} leaves its directory: the service gets a copy of {target:?}"
-            );
-        }
-    }
+/// What is left out of the services' files, and what perhaps should be.
+fn notes(path: &Path, cluster: &Cluster) -> String {
+    served::remarks(cluster, base(path)).into_iter().map(|line| line + "\n").collect()
 }
 
 /// For `kodo diff OLD NEW`: one line for each service whose files differ or cannot be compared.
@@ -100,18 +78,18 @@ impl ServiceFiles {
     /// Reads every directory that a cluster file names.
     ///
     /// # Errors
-    /// The file that cannot be read, or would publish a secret.
+    /// The file that cannot be read, or would give a secret away.
     pub(crate) fn read(path: &Path, cluster: &Cluster) -> Result<ServiceFiles, String> {
         let mut all = BTreeMap::new();
         kodo_image::certificates::require(cluster).map_err(|error| error.to_string())?;
         api_certificates::check(cluster, path)?;
         for service in &cluster.services {
             if let Some(files) = read(path, cluster, service).transpose()? {
-                published::check(cluster, service, &files).map_err(|why| why.to_string())?;
                 let listing = Listing::of(&files);
                 all.insert(service.name.clone(), (files, listing));
             }
         }
+        eprint!("{}", notes(path, cluster));
         Ok(ServiceFiles(all))
     }
 

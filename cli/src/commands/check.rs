@@ -6,7 +6,7 @@ use itertools::Itertools as _;
 use kodo_config::cluster::Origin;
 use kodo_config::{Cluster, text, words};
 
-use crate::cluster::service_files::check_published;
+use crate::cluster::service_files;
 use crate::error::Error;
 use crate::local::cluster_file::{load_with_remarks, load_without_secrets};
 use crate::local::{api_certificates, secret_files};
@@ -16,7 +16,7 @@ use crate::output::terminal::say;
 pub(crate) fn run(path: &Path) -> Result<(), Error> {
     let (cluster, remarks) = load_with_remarks(path)?;
     say(&remarks);
-    say(&check_published(path, &cluster).map_err(Error::refused)?);
+    say(&service_files::check(path, &cluster).map_err(Error::refused)?);
     say(&secret_files::warn_of_readable(path, &cluster));
     api_certificates::check(&cluster, path).map_err(Error::refused)?;
     say(&warnings_of_haproxy_files(path, &cluster));
@@ -37,9 +37,7 @@ pub(crate) fn run_without_secrets(path: &Path) -> Result<(), Error> {
     if !unread.is_empty() {
         say(&format!("Not read: {}.\n", unread.iter().join(", ")));
     }
-    say(
-        "Not checked: whatever depends on the secrets, and whether a service's `files` would publish one.\n",
-    );
+    say("Not checked: whatever depends on the secrets, and whether a service would get one.\n");
     say(&format!("{}; without its secrets\n", verdict(path, &cluster)));
     Ok(())
 }

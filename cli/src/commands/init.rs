@@ -11,7 +11,6 @@ use std::path::{Path, PathBuf};
 use clap::Args;
 use itertools::Itertools as _;
 use kodo_config::secrets;
-use kodo_host_tools::lab::TOKEN_FILE;
 use kodo_sys::machine::random;
 
 use crate::error::Error;
@@ -204,7 +203,7 @@ fn example_files(name: &str, text: &str, path: &Path) -> io::Result<Vec<NewFile>
     if let Some(name) = value("admin", "tokens_file") {
         let token = secrets::hex(&random::<TOKEN_BYTES>()?);
         files.push(secret(name, secrets::token_line("operator", &token)));
-        files.push(secret(TOKEN_FILE, token + "\n"));
+        files.push(secret(secrets::OPERATOR_TOKEN, token + "\n"));
     }
     Ok(files)
 }

@@ -22,7 +22,6 @@ use crate::error::Error;
 use crate::local::file::{SECRET_MODE, read, replace};
 use crate::output::terminal::say;
 
-const KEY: &str = "authority.key";
 /// Safari refuses a longer validity.
 const NODE_DAYS: i64 = 825;
 const AUTHORITY_DAYS: i64 = 20 * 365;
@@ -66,13 +65,13 @@ impl<'a> Certificates<'a> {
     /// The files with private keys: the authority's, and those of the nodes.
     pub(crate) fn private_files(&self) -> impl Iterator<Item = PathBuf> {
         let nodes = self.cluster.nodes.iter().map(|node| self.path(node));
-        [self.directory.join(KEY)].into_iter().chain(nodes)
+        [self.directory.join(Tls::AUTHORITY_KEY)].into_iter().chain(nodes)
     }
 
     /// Whether this host has the private key that matches the authority's certificate.
     pub(crate) fn can_issue(&self) -> bool {
         let text = |path: PathBuf| read(&path).ok().flatten().unwrap_or_default();
-        let key = KeyPair::from_pem(&text(self.directory.join(KEY))).ok();
+        let key = KeyPair::from_pem(&text(self.directory.join(Tls::AUTHORITY_KEY))).ok();
         let both = Authority::read(&text(self.authority())).zip(key);
         both.is_some_and(|(authority, key)| authority.has_key(key.public_key_raw()))
     }
@@ -91,14 +90,14 @@ impl<'a> Certificates<'a> {
                 "{path} was not renewed, because the key of its issuer is not in {}\n  try: run \
                  this command on the host that has that file; renew the site's own certificate at \
                  its issuer",
-                self.directory.join(KEY).display()
+                self.directory.join(Tls::AUTHORITY_KEY).display()
             ),
         })
     }
 
     /// Creates what is missing, the authority included. Returns a line for each file written.
     pub(crate) fn create(&self) -> Result<String, Error> {
-        let path = self.directory.join(KEY);
+        let path = self.directory.join(Tls::AUTHORITY_KEY);
         let mut report = String::new();
         if !path.exists() {
             let mut all = self.cluster.nodes.iter().map(|node| self.path(node));
@@ -137,7 +136,7 @@ impl<'a> Certificates<'a> {
     /// Issues the node certificates that are due. With `complete`, also covers new nodes and
     /// addresses.
     fn issue(&self, complete: bool) -> Result<String, Error> {
-        let path = self.directory.join(KEY);
+        let path = self.directory.join(Tls::AUTHORITY_KEY);
         let key = KeyPair::from_pem(&read(&path)?.unwrap_or_default())
             .map_err(|why| format!("{} is not a private key: {why}", path.display()))?;
         let mut trusted = read(&self.authority())?.unwrap_or_default();

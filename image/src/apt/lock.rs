@@ -1,7 +1,6 @@
 //! `kodo.lock`: the exact packages of a build. It names no mirror, so it is valid on every host.
 
 use super::{Package, Packages};
-use crate::cache::read;
 use crate::error::{Error, Result};
 use kodo_config::cluster::Suite;
 use serde::{Deserialize, Serialize};
@@ -36,8 +35,9 @@ impl Lock {
     pub fn read(path: &Path) -> Result<Self> {
         let next = "`kodo image` writes kodo.lock into its output directory";
         let refuse = |why: &dyn std::fmt::Display| Error::file("use", path, why).next(next);
-        let text = read(path).map_err(|error| error.next(next))?;
-        let lock: Self = serde_json::from_slice(&text).map_err(|error| refuse(&error))?;
+        let text = kodo_config::text::read(path)
+            .map_err(|why| Error::file("read", path, &why).next(next))?;
+        let lock: Self = serde_json::from_str(&text).map_err(|error| refuse(&error))?;
         if lock.schema != SCHEMA {
             return Err(refuse(&format!("it has schema {}, not {SCHEMA}", lock.schema)));
         }

@@ -77,6 +77,7 @@ fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
             source: Cluster::parse("", crate::EXAMPLE, &|_, _| Err(String::new()))
                 .expect("accepted"),
             path: PathBuf::new(),
+            remarks: Vec::new(),
             orders_certificates: false,
             filters: false,
             announces: false,

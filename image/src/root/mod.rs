@@ -11,11 +11,12 @@ pub mod debian;
 pub mod elf;
 pub(crate) mod host;
 mod identity;
+pub mod inputs;
 pub mod oci;
 mod patterns;
 mod persistent;
 pub mod postgresql;
-mod recipes;
+pub(crate) mod recipes;
 mod script;
 mod system;
 pub mod unpack;
@@ -25,7 +26,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
 use kodo_config::cluster::{
-    Agent, Cluster, Job, Member, Origin, ProbeKind, Provider, Root, ServiceKind, Volume,
+    Agent, Cluster, Job, Member, Origin, ProbeKind, Provider, Recipe, Root, ServiceKind, Volume,
 };
 use kodo_config::files::{IdHasher, modified};
 use kodo_config::start::{Launch, Start, default_users};
@@ -37,6 +38,7 @@ use crate::archive::{Entry, Node, Tree};
 use crate::error::{Error, Result};
 use crate::file::{File, placed};
 use crate::progress::Progress;
+use crate::secrets::Secrets;
 use crate::served;
 use crate::source::{Source, SourceKind};
 
@@ -67,6 +69,8 @@ pub struct Wanted {
     pub volume: Option<String>,
     /// The cluster file's directory.
     pub base: PathBuf,
+    /// What the root must not contain.
+    secrets: Secrets,
 }
 
 /// A complete root.
@@ -116,6 +120,7 @@ pub fn wanted(cluster: &Cluster, base: &Path) -> Result<Vec<Wanted>> {
             files,
             generated,
             base: base.to_owned(),
+            secrets: Secrets::of(cluster, service, base),
         });
     }
     Ok(all)
@@ -170,7 +175,7 @@ fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress
         Origin::Program(program) => {
             progress.begin(&format!("gather what {program} needs"), None);
             let (tree, command, mut sources) =
-                host::root(&wanted.base.join(program), program, &keep)?;
+                inputs::program(&wanted.base, program, &keep, &wanted.secrets)?;
             progress.end(&crate::report::size(tree.size()));
             start.entrypoint = vec![command];
             sources.push(Source {
@@ -182,7 +187,8 @@ fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress
             (tree, sources)
         }
         Origin::Oci(file) => {
-            let (tree, known, source) = container::read(&wanted.base.join(file), file, progress)?;
+            let (tree, known, source) =
+                inputs::container(&wanted.base, file, &wanted.secrets, progress)?;
             if known.identity.is_none() && root.user.is_none() {
                 progress
                     .note(&format!("{file} would run as root; it gets a user of its own instead"));
@@ -312,6 +318,9 @@ fn overlay(wanted: &Wanted) -> Result<Tree> {
     if let Some(recipe) = &root.recipe {
         let files =
             recipes::overlay(recipe, &wanted.base, &wanted.name, wanted.port, wanted.request_log)?;
+        if let Recipe::Directory(_) = recipe {
+            inputs::search_overlay(&files, &wanted.secrets)?;
+        }
         let mut stored = Tree::default();
         for (path, entry) in files.entries() {
             stored.insert(&root.layout.stored_at(&format!("/{path}"))[1..], entry.clone());

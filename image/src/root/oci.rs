@@ -12,20 +12,21 @@ use crate::archive::Tree;
 use crate::hex::hex;
 use crate::limits;
 use kodo_packing::Packing;
+use kodo_sealed::tar::Tar;
 use serde::Deserialize;
 use serde::de::DeserializeOwned;
 use sha2::{Digest, Sha256};
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs::File;
-use std::io::{self, Read, Seek, SeekFrom};
+use std::io::{self, Read, Seek, SeekFrom, Write as _};
 
 /// Why an archive is not a usable image.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[allow(missing_docs, reason = "each has its text")]
 pub enum Fault {
-    #[error("it is no tar archive: {0}")]
+    #[error("it is not a usable tar archive: {}", .0.escape_debug())]
     Archive(String),
-    #[error("it cannot be unpacked: {0}")]
+    #[error("it cannot be unpacked: {}", .0.escape_debug())]
     Packed(String),
     #[error("it holds neither index.json (OCI) nor manifest.json (docker)")]
     NoImage,
@@ -35,8 +36,8 @@ pub enum Fault {
     OtherMachine,
     #[error("it names {0}, which is not in it")]
     Lost(String),
-    #[error("{0} is too large")]
-    TooLarge(String),
+    #[error("{0} has more than {1}")]
+    TooLarge(String, String),
     #[error("{0} cannot be understood: {1}")]
     Json(String, String),
     #[error("the digest {0} is of an unknown kind")]
@@ -51,7 +52,7 @@ pub enum Fault {
 
 impl From<io::Error> for Fault {
     fn from(error: io::Error) -> Self {
-        Self::Archive(error.to_string())
+        error.downcast().unwrap_or_else(|error| Self::Archive(error.to_string()))
     }
 }
 
@@ -163,16 +164,38 @@ fn unpacked(archive: &mut (impl Read + Seek)) -> Result<Option<File>, Fault> {
     if packing == Packing::None {
         return Ok(None);
     }
-    let unpack = || {
-        let mut file = tempfile::tempfile()?;
-        let content = packing.open(io::BufReader::new(archive))?;
-        let size = io::copy(&mut content.take(limits::ARCHIVE_BYTES + 1), &mut file)?;
-        file.rewind()?;
-        Ok((file, size))
-    };
-    match unpack().map_err(|error: io::Error| Fault::Packed(error.to_string()))? {
-        (_, size) if size > limits::ARCHIVE_BYTES => Err(Fault::TooLarge("its content".into())),
-        (file, _) => Ok(Some(file)),
+    let failed = |error: io::Error| Fault::Packed(error.to_string());
+    let too_large =
+        || Fault::TooLarge("its content".into(), format!("{} GB", limits::ARCHIVE_BYTES >> 30));
+    let content = packing.open(io::BufReader::new(archive)).map_err(failed)?;
+    let mut file = tempfile::tempfile().map_err(failed)?;
+    let mut tar = Tar::new(Copied { from: content.take(limits::ARCHIVE_BYTES + 1), to: &mut file });
+    // A header shows too large an entry before it is decompressed.
+    for entry in tar.entries()? {
+        let entry = entry?;
+        if entry.raw_file_position().saturating_add(entry.size()) > limits::ARCHIVE_BYTES {
+            return Err(too_large());
+        }
+    }
+    io::copy(&mut tar.into_inner(), &mut io::sink())?;
+    if file.stream_position()? > limits::ARCHIVE_BYTES {
+        return Err(too_large());
+    }
+    file.rewind()?;
+    Ok(Some(file))
+}
+
+/// A reader that writes what it reads to a file. Its errors are a [`Fault::Packed`].
+struct Copied<'a, R> {
+    from: R,
+    to: &'a mut File,
+}
+
+impl<R: Read> Read for Copied<'_, R> {
+    fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
+        let read = self.from.read(buffer);
+        let copied = read.and_then(|count| self.to.write_all(&buffer[..count]).map(|()| count));
+        copied.map_err(|error| io::Error::other(Fault::Packed(error.to_string())))
     }
 }
 
@@ -199,6 +222,10 @@ fn image(
     let promised = config.rootfs.diff_ids;
     if layers.len() != promised.len() || layers.len() > limits::LAYERS {
         return Err(Fault::Layers(layers.len()));
+    }
+    let mut measured = Room::default();
+    for (layer, promised) in layers.iter().zip(&promised) {
+        archive.measure(layer, promised, &mut measured)?;
     }
     let mut tree = Tree::default();
     let mut room = Room::default();
@@ -236,13 +263,16 @@ struct Archive<'a, R> {
 impl<'a, R: Read + Seek> Archive<'a, R> {
     fn open(reader: &'a mut R) -> Result<Self, Fault> {
         let (mut files, mut links) = (BTreeMap::new(), BTreeMap::new());
-        let mut tar = tar::Archive::new(&mut *reader);
+        let mut tar = Tar::new(&mut *reader);
         for entry in tar.entries_with_seek()? {
             let entry = entry?;
             let name = String::from_utf8_lossy(&entry.path_bytes()).into_owned();
             let name = name.trim_start_matches("./").to_owned();
             if files.len() + links.len() >= limits::ARCHIVE_ENTRIES {
-                return Err(Fault::TooLarge("the list of its files".into()));
+                return Err(Fault::TooLarge(
+                    "it".into(),
+                    format!("{} entries", limits::ARCHIVE_ENTRIES),
+                ));
             }
             let kind = entry.header().entry_type();
             if kind.is_file() {
@@ -275,7 +305,10 @@ impl<'a, R: Read + Seek> Archive<'a, R> {
     /// Reads a small file whole.
     fn small(&mut self, name: &str) -> Result<Vec<u8>, Fault> {
         if self.place(name)?.1 > limits::JSON_BYTES {
-            return Err(Fault::TooLarge(name.to_owned()));
+            return Err(Fault::TooLarge(
+                name.to_owned(),
+                format!("{} MB", limits::JSON_BYTES >> 20),
+            ));
         }
         let mut bytes = Vec::new();
         self.open_file(name)?.read_to_end(&mut bytes)?;
@@ -319,7 +352,7 @@ impl<'a, R: Read + Seek> Archive<'a, R> {
                 layers: layers?,
             });
         }
-        Err(Fault::TooLarge("the nest of its indexes".into()))
+        Err(Fault::TooLarge("its index".into(), format!("{} levels", limits::INDEX_DEPTH)))
     }
 
     /// Finds the image in a docker archive.
@@ -343,6 +376,19 @@ impl<'a, R: Read + Seek> Archive<'a, R> {
         })
     }
 
+    /// Adds up the sizes in a layer's headers, so that too large an image takes no memory.
+    fn measure(&mut self, layer: &Blob, promised: &str, room: &mut Room) -> Result<(), Fault> {
+        let packing = Packing::of(&mut self.open_file(&layer.file)?)?;
+        let file = self.open_file(&layer.file)?;
+        let measured = if packing == Packing::None {
+            room.measure(Tar::new(file).entries_with_seek()?)
+        } else {
+            let unpacked = packing.open(io::BufReader::new(file))?.take(stream_bytes(room));
+            room.measure(Tar::new(unpacked).entries()?)
+        };
+        measured.map_err(|why| Fault::Layer(short(promised), why))
+    }
+
     /// Unpacks one layer and checks it.
     fn layer(
         &mut self,
@@ -360,9 +406,7 @@ impl<'a, R: Read + Seek> Archive<'a, R> {
         }
         let packing = Packing::of(&mut self.open_file(&layer.file)?)?;
         let file = io::BufReader::new(self.open_file(&layer.file)?);
-        // Headers and padding add to the size that the root may have.
-        let most = room.bytes().saturating_mul(2).saturating_add(1 << 20);
-        let mut unpacked = Hashed::new(packing.open(file)?, most);
+        let mut unpacked = Hashed::new(packing.open(file)?, stream_bytes(room));
         let refuse = |why: Refused| Fault::Layer(short(promised), why);
         let origin = format!("layer {promised}");
         Unpacker::new(tree, room, Rules::Layer, &origin)
@@ -375,6 +419,11 @@ impl<'a, R: Read + Seek> Archive<'a, R> {
         }
         Ok(())
     }
+}
+
+/// The size limit of a decompressed layer. Headers and padding add to the size that the root may have.
+fn stream_bytes(room: &Room) -> u64 {
+    room.bytes().saturating_mul(2).saturating_add(1 << 20)
 }
 
 /// Zero bytes that end an archive and fill its last block. Some tools omit them (umoci insert). A

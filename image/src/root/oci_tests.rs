@@ -226,7 +226,7 @@ fn what_is_no_image_is_told_apart() {
     assert!(matches!(parse(climbing), Err(Fault::UnknownDigest(_))));
     let large = vec![b' '; usize::try_from(limits::JSON_BYTES).expect("small") + 1];
     let large = tar_of(&[("index.json".into(), large)]);
-    assert!(matches!(parse(large), Err(Fault::TooLarge(_))));
+    assert!(matches!(parse(large), Err(Fault::TooLarge(..))));
 }
 
 #[test]
@@ -254,7 +254,7 @@ fn a_bomb_ends_at_the_bound() {
     // A long name that decompresses to more than a root may hold.
     let zeros = vec![0; 1 << 20];
     let mut tar = tar::Header::new_gnu();
-    tar.set_entry_type(tar::EntryType::GNULongName);
+    tar.set_entry_type(tar::EntryType::XGlobalHeader);
     tar.set_size(3 * limits::ROOT_BYTES);
     tar.set_cksum();
     let mut out = zstd::Encoder::new(Vec::new(), 1).expect("zstd");

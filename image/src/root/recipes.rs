@@ -4,12 +4,14 @@
 use std::path::Path;
 
 use kodo_config::cluster::Recipe;
+use kodo_config::files;
 
 use super::put;
 use crate::apt::Repository;
 use crate::archive::Tree;
 use crate::error::Result;
-use crate::file::{File, add_directory};
+use crate::file::{File, placed};
+use crate::selection;
 
 /// Placeholders in an overlay's text files: the service's port and name.
 const PORT: &str = "@PORT@";
@@ -69,12 +71,8 @@ pub(crate) fn overlay(
             files.iter().map(file).collect()
         }
         Recipe::Directory(path) => {
-            let directory = base.join(path).join("overlay");
-            let mut files = Vec::new();
-            if directory.is_dir() {
-                add_directory(&directory, &format!("{path}/overlay"), "", &mut files)?;
-            }
-            files
+            let files = own_overlay(path, base)?.unwrap_or_default();
+            placed(files, &format!("{path}/overlay"), "").collect()
         }
     };
     let mut tree = Tree::default();
@@ -89,6 +87,12 @@ pub(crate) fn overlay(
         put(&mut tree, &file.path, file.mode, content, &file.origin)?;
     }
     Ok(tree)
+}
+
+/// The overlay of the operator's recipe in the directory `recipe`, if it has one.
+pub(crate) fn own_overlay(recipe: &str, base: &Path) -> Result<Option<Vec<files::File>>> {
+    let directory = base.join(recipe).join("overlay");
+    directory.is_dir().then(|| selection::read_all(&directory)).transpose()
 }
 
 /// Optional programs that were added to a built-in recipe after its first release. Each entry has

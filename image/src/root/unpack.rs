@@ -6,7 +6,7 @@
 
 use crate::archive::{Entry, Node, Tree, join};
 use crate::limits;
-use crate::report::size;
+use kodo_sealed::tar::Tar;
 use std::collections::BTreeSet;
 use std::io::Read;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use std::sync::Arc;
 pub enum Refused {
     #[error("the entry {0:?} leads out of the root")]
     Escapes(String),
-    #[error("the entry {0:?} has a name that cannot be used")]
+    #[error("the entry {0:?} has a name that is not UTF-8, is empty, or has more than {max} bytes", max = limits::PATH_BYTES)]
     Name(String),
     #[error("the entry {0:?} is of an unknown kind")]
     Unknown(String),
@@ -27,7 +27,7 @@ pub enum Refused {
     NoTarget(String),
     #[error("the whiteout {0:?} names nothing")]
     Whiteout(String),
-    #[error("with {0:?} the root would be larger than {max}", max = size(limits::ROOT_BYTES))]
+    #[error("with {0:?} the root would be larger than {max} MB", max = limits::ROOT_BYTES >> 20)]
     TooLarge(String),
     #[error("it has more than {max} entries", max = limits::ROOT_ENTRIES)]
     TooMany,
@@ -63,10 +63,31 @@ impl Room {
         Ok(())
     }
 
+    /// Takes the room that a layer with these entries will need. Stops at a damaged entry, which its
+    /// unpacking reports.
+    pub(super) fn measure<'a, R: Read + 'a>(
+        &mut self,
+        entries: impl Iterator<Item = std::io::Result<tar::Entry<'a, R>>>,
+    ) -> Result<(), Refused> {
+        for entry in entries.map_while(Result::ok) {
+            let kind = entry.header().entry_type();
+            let Ok(path) = clean(&entry.path_bytes()) else { break };
+            let is_whiteout = path.split('/').any(|name| name.starts_with(".wh."));
+            if !path.is_empty() && !is_whiteout && !kind.is_pax_global_extensions() {
+                self.take(&path, if is_file(kind) { entry.size() } else { 0 })?;
+            }
+        }
+        Ok(())
+    }
+
     /// Bytes left.
     pub fn bytes(&self) -> u64 {
         self.bytes
     }
+}
+
+fn is_file(kind: tar::EntryType) -> bool {
+    kind.is_file() || kind.is_contiguous() || kind.is_gnu_sparse()
 }
 
 /// How an archive's entries combine with existing ones.
@@ -99,7 +120,7 @@ impl<'a> Unpacker<'a> {
 
     /// Unpacks all entries of an archive.
     pub fn archive(&mut self, archive: impl Read) -> Result<(), Refused> {
-        for entry in tar::Archive::new(archive).entries()? {
+        for entry in Tar::new(archive).entries()? {
             self.entry(&mut entry?)?;
         }
         Ok(())
@@ -119,7 +140,7 @@ impl<'a> Unpacker<'a> {
         let mode = entry.header().mode().unwrap_or(0o644) & 0o1777;
         let id = |id: std::io::Result<u64>| u32::try_from(id.unwrap_or(0)).unwrap_or(0);
         let owner = (id(entry.header().uid()), id(entry.header().gid()));
-        let is_file = kind.is_file() || kind.is_contiguous() || kind.is_gnu_sparse();
+        let is_file = is_file(kind);
         let size = if is_file { entry.size() } else { 0 };
         self.room.take(&path, size)?;
         let target = |entry: &tar::Entry<'_, R>| -> Result<String, Refused> {

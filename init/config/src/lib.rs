@@ -33,9 +33,9 @@ pub use crate::shared::changes::{Change, Place, Takes};
 pub use crate::shared::secrets::{FileKind, Loader};
 pub use crate::shared::size::parse_size;
 pub use crate::shared::{secrets, text, time, words};
+pub use crate::tools::lab;
 #[cfg(feature = "report")]
 pub use crate::tools::{explain, keys, report};
-pub use crate::tools::{lab, published};
 
 /// What the balancers of a file need from the kernel.
 pub mod ipvs {

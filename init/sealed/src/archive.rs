@@ -4,6 +4,10 @@
 //! are sealed for a serial number. The first answer names a random one from which the later messages
 //! count, so no message can be replayed, reordered or left out.
 
+use std::ffi::OsStr;
+use std::os::unix::ffi::OsStrExt as _;
+use std::path::Path;
+
 use kodo_engine::Key;
 use serde::{Deserialize, Serialize};
 
@@ -47,6 +51,25 @@ pub enum Request {
     Replace,
     /// Ends the transfer. Answered by `Failed`.
     Cancel,
+    /// In place of `Read`: asks for the next piece of the list of the volume's files, which has one
+    /// [`listed`] for each. Nodes up to 0.5.0 refuse it.
+    List,
+}
+
+/// The entry of a file in the list of a volume's files.
+#[must_use]
+pub fn listed(path: &Path, bytes: u64) -> Vec<u8> {
+    [&bytes.to_le_bytes(), path.as_os_str().as_bytes(), b"\0"].concat()
+}
+
+/// The paths and sizes in such a list.
+pub fn read_list(mut list: &[u8]) -> impl Iterator<Item = (&Path, u64)> {
+    std::iter::from_fn(move || {
+        let (bytes, rest) = list.split_first_chunk()?;
+        let (path, rest) = rest.split_at(rest.iter().position(|byte| *byte == 0)?);
+        list = &rest[1..];
+        Some((Path::new(OsStr::from_bytes(path)), u64::from_le_bytes(*bytes)))
+    })
 }
 
 /// From the node to `kodo`.

@@ -1,10 +1,6 @@
 //! The files that services serve: the directories that `files` names in the cluster file.
 //!
-//! Owns how a directory becomes a list of files, and the digest by which nodes compare their files.
-
-use std::io;
-use std::os::unix::fs::PermissionsExt as _;
-use std::path::{Path, PathBuf};
+//! Owns the list of a service's files, and the digest by which nodes compare their files.
 
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
@@ -101,60 +97,6 @@ pub fn is_certificate(path: &str) -> bool {
     [".pem", ".crt", ".cer"].iter().any(|ending| path.ends_with(ending))
 }
 
-/// A file or directory that cannot be read, and the reason.
-#[derive(Debug)]
-pub struct Unread {
-    /// Its path.
-    pub path: PathBuf,
-    /// The reason.
-    pub error: io::Error,
-}
-
-/// Reads all files below a directory, in the order of their paths. Follows links. Leaves out
-/// Python's bytecode, which is valid only with the file times of this host.
-///
-/// # Errors
-/// For anything that is neither a file nor a directory, has a name that is not UTF-8, or cannot be
-/// read.
-pub fn read(directory: &Path) -> Result<Vec<File>, Unread> {
-    read_as(directory, "")
-}
-
-/// Like [`read`], for a file or directory that gets the path `name`.
-///
-/// # Errors
-/// As [`read`].
-pub fn read_as(source: &Path, name: &str) -> Result<Vec<File>, Unread> {
-    let mut files = Vec::new();
-    gather(source, name.to_owned(), &mut files)?;
-    files.sort_unstable_by(|one, other| one.path.cmp(&other.path));
-    Ok(files)
-}
-
-/// Adds the file or directory at `path`, as `name`.
-fn gather(path: &Path, name: String, files: &mut Vec<File>) -> Result<(), Unread> {
-    let unread = |error| Unread { path: path.to_owned(), error };
-    let meta = std::fs::metadata(path).map_err(unread)?;
-    if meta.is_file() && !name.is_empty() {
-        let content = std::fs::read(path).map_err(unread)?;
-        files.push(File { path: name, mode: 0o644 | (meta.permissions().mode() & 0o111), content });
-        return Ok(());
-    }
-    if !meta.is_dir() && !meta.is_file() {
-        return Err(unread(io::Error::other("it is neither a file nor a directory")));
-    }
-    for entry in std::fs::read_dir(path).map_err(unread)? {
-        let path = entry.map_err(unread)?.path();
-        match path.file_name().and_then(|own| own.to_str()) {
-            None => return Err(Unread { path, error: io::Error::other("its name is not UTF-8") }),
-            Some("__pycache__") => {}
-            Some(own) if name.is_empty() => gather(&path, own.to_owned(), files)?,
-            Some(own) => gather(&path, format!("{name}/{own}"), files)?,
-        }
-    }
-    Ok(())
-}
-
 impl Listing {
     /// The listing of these files, which must be in the order of their paths.
     #[must_use]
@@ -238,33 +180,16 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_directory_has_one_digest_until_something_in_it_changes() {
-        let root = std::env::temp_dir().join(format!("kodo-files-{}", std::process::id()));
-        let write = |path: &str, text: &str| {
-            let path = root.join(path);
-            std::fs::create_dir_all(path.parent().unwrap()).unwrap();
-            std::fs::write(path, text).unwrap();
+    fn digest_changes_with_a_path_a_mode_or_a_content() {
+        let listing = |path: &str, mode, content: &str| {
+            Listing::of(&[File { path: path.into(), mode, content: content.into() }])
         };
-        write("site/b.html", "b");
-        write("site/a/c.html", "c");
-        write("outside", "linked");
-        std::os::unix::fs::symlink("../outside", root.join("site/link")).unwrap();
-        let listing = || Listing::of(&read(&root.join("site")).unwrap());
-        let first = listing();
-        let paths: Vec<&str> = first.entries.iter().map(|entry| &*entry.path).collect();
-        assert_eq!(paths, ["a/c.html", "b.html", "link"]);
-        assert_eq!(listing(), first);
-        assert_eq!(Listing::from_bytes(&first.to_bytes()), Some(first.clone()));
-        write("outside", "changed");
-        let changed = listing();
-        assert_ne!(changed.digest, first.digest);
-        let mode = std::fs::Permissions::from_mode(0o755);
-        std::fs::set_permissions(root.join("site/b.html"), mode).unwrap();
-        assert_ne!(listing().digest, changed.digest);
-        std::fs::remove_file(root.join("outside")).unwrap();
-        let unread = read(&root.join("site")).unwrap_err();
-        assert_eq!(unread.path, root.join("site/link"));
-        std::fs::remove_dir_all(&root).unwrap();
+        let first = listing("a", 0o644, "b");
+        assert_eq!(Listing::from_bytes(&first.to_bytes()), Some(listing("a", 0o644, "b")));
+        for other in [listing("c", 0o644, "b"), listing("a", 0o755, "b"), listing("a", 0o644, "c")]
+        {
+            assert_ne!(other.digest, first.digest);
+        }
     }
 
     #[test]

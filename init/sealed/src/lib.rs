@@ -15,6 +15,8 @@ pub mod root;
 pub mod run;
 mod seal;
 pub mod slot;
+#[cfg(feature = "tar")]
+pub mod tar;
 #[cfg(test)]
 mod tests;
 pub mod transfer;

@@ -75,6 +75,21 @@ pub fn content(path: &str, bytes: &[u8]) -> Entry {
     Entry { path: path.to_owned(), mode: CONTENT, size: bytes.len() as u64, id: hash.finish() }
 }
 
+/// The id that [`content`] gives a file, without keeping the file in memory.
+///
+/// # Errors
+/// If it cannot be read.
+pub fn content_id(mut file: impl std::io::Read) -> std::io::Result<Id> {
+    let mut hash = IdHasher::new(CONTENT);
+    let mut piece = vec![0; 1 << 16];
+    loop {
+        match file.read(&mut piece)? {
+            0 => return Ok(hash.finish()),
+            length => hash.update(&piece[..length]),
+        }
+    }
+}
+
 /// The name of a service's index in [`DIRECTORY`].
 #[must_use]
 pub fn index_name(service: &str) -> String {

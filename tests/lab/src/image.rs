@@ -246,8 +246,9 @@ pub fn boot_json(cluster: Cluster) -> PathBuf {
     let name = format!("{:016x}", BuildHasherDefault::<DefaultHasher>::new().hash_one(cluster));
     let make = || {
         if let Some((directory, _)) = cluster.file.split_once('/') {
-            let files =
-                kodo_config::files::read(&workspace().join("image/examples").join(directory));
+            let files = kodo_image::selection::read_all(
+                &workspace().join("image/examples").join(directory),
+            );
             for file in files.expect("the example's files") {
                 let path = workspace().join("target/lab").join(&name).join(file.path);
                 std::fs::create_dir_all(path.with_file_name(""))

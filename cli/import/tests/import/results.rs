@@ -181,14 +181,15 @@ fn files_are_found_below_a_copied_root() {
 /// The model imports neither of the other folders, and they do not import each other.
 #[test]
 fn folders_import_one_way() {
-    let sources = kodo_config::files::read(concat!(env!("CARGO_MANIFEST_DIR"), "/src").as_ref())
-        .expect("the sources");
-    for file in sources.iter().filter(|file| file.path != "lib.rs") {
-        let text = String::from_utf8_lossy(&file.content);
+    let sources = concat!(env!("CARGO_MANIFEST_DIR"), "/src/");
+    let files: Vec<_> = glob::glob(&format!("{sources}**/*.rs")).unwrap().flatten().collect();
+    assert!(files.len() > 1);
+    for file in files.iter().filter(|file| !file.ends_with("src/lib.rs")) {
+        let text = std::fs::read_to_string(file).unwrap();
+        let path = file.strip_prefix(sources).unwrap().to_str().unwrap();
         lacks(&text, &["super::super"]);
-        for folder in ["read", "write"].into_iter().filter(|folder| !file.path.starts_with(folder))
-        {
-            assert!(!text.contains(&format!("crate::{folder}")), "{} imports {folder}", file.path);
+        for folder in ["read", "write"].into_iter().filter(|folder| !path.starts_with(folder)) {
+            assert!(!text.contains(&format!("crate::{folder}")), "{path} imports {folder}");
         }
     }
 }

@@ -387,7 +387,7 @@ impl Authority {
     pub(crate) fn parse(text: &str) -> Result<Authority, String> {
         if text.contains("://") {
             return Err(
-                "write the address alone, without http:// or https://; --ca turns HTTPS on"
+                "write the address alone, without http:// or https://; the cluster file or --ca turns HTTPS on"
                     .to_owned(),
             );
         }

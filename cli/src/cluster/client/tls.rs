@@ -12,7 +12,7 @@ use ureq::unversioned::transport::{
 
 /// Why a node's certificate is refused.
 pub(super) const WRONG_AUTHORITY: &str =
-    "its certificate is not from the authority in --ca or KODO_CA";
+    "its certificate is not from the authority of the cluster file, --ca or KODO_CA";
 
 /// Wraps every connection in TLS.
 #[derive(Debug)]
@@ -29,7 +29,7 @@ impl std::fmt::Display for Handshake {
         use rustls::Error::{InvalidCertificate, InvalidMessage};
         match self.0.get_ref().and_then(|cause| cause.downcast_ref()) {
             Some(InvalidMessage(_)) => f.write_str(
-                "it does not speak TLS; to turn TLS on, first apply `tls = \"both\"` without --ca",
+                "it does not speak TLS, which the cluster file or --ca requires; to turn TLS on, first apply `tls = \"both\"` without --ca",
             ),
             Some(InvalidCertificate(
                 CertificateError::UnknownIssuer | CertificateError::BadSignature,

@@ -13,6 +13,7 @@
 //! node refuses, nothing changes anywhere.
 
 mod delivery;
+mod lab;
 mod lockout;
 mod peers;
 pub(super) mod report;
@@ -28,7 +29,6 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use kodo_api::{self as api, FileRead, Install, KeyStep, Order, Status};
-use kodo_config::cluster::TlsMode;
 use kodo_config::words::and;
 use kodo_config::{Bundle, Cluster, Update, secrets};
 use kodo_engine::Key;
@@ -38,6 +38,7 @@ use kodo_simulation::{self as simulation, Future, action};
 use kodo_sys::machine::random;
 
 use self::delivery::Delivery;
+use self::lab::Lab;
 use self::report::{Difference, Report};
 use self::roots::Deploys;
 use self::storage::{Stored, applied};
@@ -76,7 +77,7 @@ pub(crate) struct Apply {
     /// Build new root file systems from exactly the packages of this kodo.lock.
     #[arg(long, value_name = "FILE")]
     pub(crate) lock: Option<PathBuf>,
-    /// The nodes are those of `kodo lab`: use its times, and no TLS.
+    /// The nodes are those of `kodo lab`: use its times.
     #[arg(long)]
     pub(crate) lab: bool,
 }
@@ -96,12 +97,11 @@ pub(crate) fn run(asked: &Apply, mode: Mode, access: &Access) -> Result<bool, Er
     }
     let access = &access.with_file(&asked.file);
     let look_only = matches!(mode, Mode::Look { .. });
-    let (cluster, bundle) = read(&asked.file, !look_only, asked.lab)?;
+    let lab = Lab::of(asked, access)?;
+    let (cluster, bundle) = read(&asked.file, !look_only, lab.as_ref())?;
     eprint!("{}", warnings(&asked.file, &cluster));
     let certificates = Certificates::of(&cluster, &asked.file);
-    let required =
-        certificates.as_ref().filter(|certificate| certificate.mode() == TlsMode::Required);
-    let login = access.login_or(required.map(Certificates::authority).as_deref())?;
+    let login = access.login_or(None)?;
     let served = ServiceFiles::read(&asked.file, &cluster).map_err(Error::refused)?;
     let places = access.places(&cluster)?;
     let nodes = nodes::find(&cluster, places, &login)?;
@@ -125,7 +125,7 @@ pub(crate) fn run(asked: &Apply, mode: Mode, access: &Access) -> Result<bool, Er
 /// # Errors
 /// As [`run`], and unless every node has stored it.
 pub(crate) fn store(file: &Path, yes: bool, nodes: &Nodes, login: &Login) -> Result<(), Error> {
-    let (cluster, bundle) = read(file, false, false).map_err(Error::refused)?;
+    let (cluster, bundle) = read(file, false, None).map_err(Error::refused)?;
     let served = ServiceFiles::read(file, &cluster).map_err(Error::refused)?;
     let asked = Apply { file: file.to_owned(), yes, ..Apply::default() };
     change(&asked, Mode::Step, (&cluster, bundle, &served), nodes, login)?;
@@ -342,15 +342,19 @@ fn unchanged(error: Error) -> Error {
 
 /// Loads the cluster file, and builds the bundle for the nodes. `renew` first renews API
 /// certificates that expire soon. `is_lab` adapts the file to `kodo lab`, and renews nothing.
-fn read(path: &Path, renew: bool, is_lab: bool) -> Result<(Cluster, Bundle), Error> {
+fn read(path: &Path, renew: bool, lab: Option<&Lab>) -> Result<(Cluster, Bundle), Error> {
     // Prints errors with their lines, and makes the checks that only this host can make.
     let cluster = loaded(path)?;
-    if let Some(certificates) = Certificates::of(&cluster, path).filter(|_| renew && !is_lab) {
+    if let Some(certificates) = Certificates::of(&cluster, path).filter(|_| renew && lab.is_none())
+    {
         say(&certificates.renew()?);
     }
     let name = path.display().to_string();
     let text = kodo_config::text::read(path).map_err(|error| format!("{name}: {error}"))?;
-    let text = if is_lab { kodo_host_tools::lab::adapted(path, &text) } else { text };
+    let text = match lab {
+        Some(lab) => lab.adapted(path, text),
+        None => text,
+    };
     let read = Cluster::gather(&name, &text, &secrets::beside(path));
     let (bundle, cluster) = read.map_err(|items| items.iter().join("\n"))?;
     Ok((cluster, bundle))

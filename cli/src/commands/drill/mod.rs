@@ -15,7 +15,6 @@ use std::time::{Duration, SystemTime};
 use clap::{Args, Subcommand};
 use kodo_api::{self as api, DrillKind, Health};
 use kodo_config::Cluster;
-use kodo_config::cluster::TlsMode;
 use kodo_config::explain::Outages;
 
 use self::bench::{Bench, Client};
@@ -26,7 +25,6 @@ use crate::cluster::nodes::{self, Node};
 use crate::cluster::order;
 use crate::error::Error;
 use crate::interrupt::catch_interrupt;
-use crate::local::api_certificates::Certificates;
 use crate::local::cluster_file::{DEFAULT_FILE, loaded};
 use crate::output::terminal::{agrees, print};
 use crate::output::text::time_of_day;
@@ -94,9 +92,7 @@ fn find(asked: &Options, cluster: &Cluster, access: &Access) -> Result<Vec<Node>
         return Err(refused("drills are off".to_owned())
             .hint(format!("drills = true in [cluster], and `kodo apply {file}`")));
     }
-    let certificates = Certificates::of(cluster, &asked.file)
-        .filter(|certificates| certificates.mode() == TlsMode::Required);
-    let login = access.login_or(certificates.as_ref().map(Certificates::authority).as_deref())?;
+    let login = access.login_or(None)?;
     let nodes = nodes::find(cluster, access.places(cluster)?, &login)?;
     if !nodes.missing.is_empty() {
         let (missing, silent) = (

@@ -187,7 +187,7 @@ impl Rotation<'_> {
     /// current file, and ignores any copy that the operator named.
     fn login(&self) -> Result<Login, Error> {
         match (self.own_authority(), &self.certificates) {
-            (Some(own), _) => self.access.login_with(Some(&own.authority())),
+            (Some(own), _) => self.access.login_trusting(&own.authority()),
             (None, other) => {
                 self.access.login_or(other.as_ref().map(Certificates::authority).as_deref())
             }

@@ -14,9 +14,8 @@ use kodo_config::FileKind;
 use kodo_config::cluster::Network;
 use kodo_config::secrets::{self, parse_keys};
 use kodo_engine::Key;
+use kodo_image::initramfs::{self, Files};
 use kodo_sealed::slot::{Incoming, Label, PAGE, PLACE, signer};
-use object::read::pe::PeFile64;
-use object::{Object as _, ObjectSection as _};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
 
@@ -26,11 +25,6 @@ use crate::error::Error;
 
 pub(crate) const CLUSTER_FILE: &str = "etc/kodo/cluster.toml";
 const KEY_FILE: &str = "etc/kodo/key";
-/// The first bytes of an archive that is not compressed.
-const CPIO: &[u8] = b"070701";
-
-/// The files of `/etc/kodo` in an image, and its certificates, by their paths.
-pub(crate) type Files = BTreeMap<String, Vec<u8>>;
 
 /// The image in a `kodo.img`.
 pub(super) struct Image {
@@ -102,7 +96,7 @@ impl Image {
         let (name, bytes) =
             slot.ok_or_else(|| failed("this is not a complete kodo.img; `kodo image` writes one"))?;
         let damaged = |why: String| failed(&format!("the image is damaged: {why}; build it again"));
-        let files = extract_files(&bytes).map_err(|error| damaged(error.to_string()))?;
+        let files = initramfs::of_slot(&bytes).map_err(|error| damaged(error.to_string()))?;
         let (file, keys) = contents(&files).map_err(damaged)?;
         let key = keys[0].clone();
         let verified = Incoming::begin(&bytes[..PAGE], u64::MAX, &[signer(&key)])
@@ -198,7 +192,7 @@ pub(crate) fn carried(
 pub(crate) fn read_files(path: &Path) -> Result<(Files, Vec<Key>), String> {
     let slot = read_slot(path).map_err(|error| error.to_string())?;
     let (_, bytes) = slot.ok_or("this is not a kodo.img, or its first slot is empty")?;
-    let files = extract_files(&bytes).map_err(|error| error.to_string())?;
+    let files = initramfs::of_slot(&bytes).map_err(|error| error.to_string())?;
     contents(&files).map(|(_, keys)| (files, keys))
 }
 
@@ -232,29 +226,6 @@ fn file_system_size(page: &[u8]) -> u64 {
     field(11, 2) * (field(19, 2) + field(32, 4))
 }
 
-/// Extracts the [`Files`] from the initramfs in the bytes of a slot.
-fn extract_files(slot: &[u8]) -> io::Result<Files> {
-    // The UEFI program is in one piece, and begins at a sector of the slot's file system.
-    let starts = (0..slot.len()).step_by(512).filter(|at| slot[*at..].starts_with(b"MZ"));
-    let section =
-        |at: usize| PeFile64::parse(&slot[at..]).ok()?.section_by_name(".initrd")?.data().ok();
-    let initrd = starts.into_iter().find_map(section);
-    let mut rest = initrd.ok_or_else(|| io::Error::other("it has no initramfs"))?;
-    let mut files = BTreeMap::new();
-    // Archives follow each other, compressed or not, with zeros in between.
-    while let Some(start) = rest.iter().position(|byte| *byte != 0) {
-        rest = &rest[start..];
-        if rest.starts_with(CPIO) {
-            unpack(&mut rest, &mut files)?;
-        } else {
-            let mut frame = zstd::Decoder::with_buffer(&mut rest)?.single_frame();
-            unpack(&mut frame, &mut files)?;
-            io::copy(&mut frame, &mut io::sink())?;
-        }
-    }
-    Ok(files)
-}
-
 /// Parses the cluster file and the cluster keys in an image's files. There is at least one key.
 fn contents(files: &Files) -> Result<(ClusterFile, Vec<Key>), String> {
     let text = |path| files.get(path).map(|bytes| String::from_utf8_lossy(bytes).into_owned());
@@ -263,21 +234,6 @@ fn contents(files: &Files) -> Result<(ClusterFile, Vec<Key>), String> {
         .map_err(|_| "its cluster file is not valid")?;
     let keys = file.cluster.key.clone().or(text(KEY_FILE)).ok_or("it has no cluster key")?;
     Ok((file, parse_keys(keys.trim_start_matches('\u{feff}'))?))
-}
-
-/// Reads one cpio archive to its end, and adds kodo's own files and all certificates to `files`.
-fn unpack(mut archive: impl Read, files: &mut Files) -> io::Result<()> {
-    loop {
-        let mut entry = cpio::NewcReader::new(archive)?;
-        let (name, last) = (entry.entry().name().to_owned(), entry.entry().is_trailer());
-        if name.starts_with("etc/kodo/") || kodo_config::files::is_certificate(&name) {
-            entry.read_to_end(files.entry(name).or_default())?;
-        }
-        archive = entry.finish()?;
-        if last {
-            return Ok(());
-        }
-    }
 }
 
 #[cfg(test)]

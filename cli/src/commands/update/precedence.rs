@@ -16,8 +16,9 @@ use kodo_sealed::root::{self, Roots};
 use kodo_sys::machine::random;
 use kodo_tls::Validity;
 
-use super::image::{CLUSTER_FILE, Files, carried};
+use super::image::{CLUSTER_FILE, carried};
 use crate::cluster::client::Client;
+use kodo_image::initramfs::Files;
 
 /// The cluster file and the services' files of an image.
 pub(super) struct Configuration {

@@ -12,6 +12,7 @@ use kodo_engine::Key;
 use kodo_sealed::archive::{self, Answer, PIECE, Request, Summary};
 use kodo_sys::machine::random;
 
+use super::deletions::{Names, describe};
 use super::{Arguments, Found};
 use crate::cluster::client::{Client, Failure};
 use crate::cluster::groups;
@@ -113,9 +114,23 @@ fn import(
     if let Some((size, free)) = size.zip(active.volume.free).filter(|(size, free)| size > free) {
         return Err(Error::refused(format!("the archive has {}, and {name} has {} free: the old files stay until the new ones are complete", Bytes(size), Bytes(free))).hint(format!("enlarge the disks, and `kodo volume {name} grow`")));
     }
-    asked.confirm(&format!(
-        "All files on {name} will be replaced with those of {file}, and its services restarted. Continue?"
-    ))?;
+    let names = Names::of(&mut input).map_err(|why| {
+        let why = why.to_string();
+        Error::refused(format!(
+            "{file} is not a usable tar archive: {}. The volume's files are unchanged",
+            why.escape_debug()
+        ))
+        .hint("decompress a compressed archive first")
+    })?;
+    // An import must also work on a volume that cannot be read to its end.
+    match session.list() {
+        Ok(list) => eprint!("{}", describe(name, archive::read_list(&list), names.as_ref())),
+        Err(why) => eprintln!(
+            "The import deletes all files of {name}. They cannot be listed, as with nodes of 0.5.0: {}",
+            why.cause
+        ),
+    }
+    asked.confirm(&format!("Import {file}, and restart the services of {name}?"))?;
     session.run(|session| session.upload(&mut input, size))
 }
 
@@ -148,6 +163,22 @@ impl Session<'_> {
                 let _ = self.ask(&Request::Cancel);
             }
         })
+    }
+
+    /// Lists the volume's files, in a transfer of its own.
+    fn list(&self) -> Result<Vec<u8>, Error> {
+        let mut session = Session { direction: Direction::Export, key: self.key.clone(), ..*self };
+        let mut list = Vec::new();
+        session.run(|session| {
+            loop {
+                match session.ask(&Request::List)? {
+                    Answer::Piece { bytes, .. } => list.extend(bytes),
+                    Answer::Done(summary) => return Ok(summary),
+                    _ => return Err(unexpected()),
+                }
+            }
+        })?;
+        Ok(list)
     }
 
     fn download(&mut self, stop: bool, out: &mut impl Write) -> Result<Summary, Error> {

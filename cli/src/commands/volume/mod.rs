@@ -2,6 +2,7 @@
 //! concerns. The nodes decide whether it is safe.
 
 mod archive;
+mod deletions;
 
 use std::io::{self, IsTerminal as _};
 
@@ -21,7 +22,8 @@ Back up a volume, and restore it to this or another cluster:
   kodo volume data export backup.tar --stop
   kodo volume data import backup.tar
 
-With compression:
+With compression; the options report a failed export, and keep an earlier backup:
+  set -o pipefail -o noclobber
   kodo volume data export - --stop | zstd > backup.tar.zst
   zstd -dc backup.tar.zst | kodo volume data import - --yes";
 
@@ -68,7 +70,7 @@ impl ValueEnum for Action {
             }
             Action::Transfer(Direction::Import) => (
                 "import",
-                "Replace all files of the volume with those of the tar archive FILE, and restart its services",
+                "Delete all files of the volume, unpack the tar archive FILE there, and restart its services",
             ),
         };
         Some(PossibleValue::new(name).help(help))

@@ -53,6 +53,9 @@ pub struct Service {
     /// Its scheduled commands.
     #[serde(skip)]
     pub jobs: Vec<Job>,
+    /// The file with more of its variables, relative to the cluster file.
+    #[serde(skip)]
+    pub environment_file: Option<String>,
     /// Whether it is restarted for new `files`.
     #[serde(skip)]
     pub restart_for_files: bool,

@@ -20,6 +20,8 @@ use crate::cluster::Token;
 
 pub use kodo_sealed::cipher::hex;
 
+/// The file in which `kodo init` stores the operator's token, beside the cluster file.
+pub const OPERATOR_TOKEN: &str = "operator.token";
 /// Begins the line of a key file that has the witness's id.
 const ID: &str = "id ";
 

@@ -9,6 +9,8 @@ use serde::Deserialize;
 use serde::de::{DeserializeOwned, Deserializer, Visitor};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue, Error, ValueDeserializer};
+use toml_parser::Source;
+use toml_parser::lexer::TokenKind;
 
 use super::entry::Entry;
 use super::{hints, syntax};
@@ -16,22 +18,31 @@ use crate::diagnostic::{Severity, Sink, Vocabulary};
 
 /// The most values in a file, tables and lists included. 32 nodes with eight ports each have 3,000.
 const VALUES: usize = 20_000;
+/// Tokens of TOML's grammar. No value needs twenty, even with a dotted key.
+const TOKENS: usize = 20 * VALUES;
 
 /// Parses the text. `None` after a syntax error: the rest would be guesswork.
 fn parse<'a>(sink: &mut Sink<'a>) -> Option<DeTable<'a>> {
-    let (document, errors) = DeTable::parse_recoverable(sink.whole());
+    let text = sink.whole();
+    let too_many = |sink: &mut Sink<'_>| {
+        sink.error(0..0, format!("there are more than {VALUES} values"))
+            .help("the largest cluster needs fewer: look for repeated lines");
+        None
+    };
+    // The parser needs some hundred bytes of memory for each token.
+    let is_blank =
+        |kind| matches!(kind, TokenKind::Whitespace | TokenKind::Newline | TokenKind::Comment);
+    if Source::new(text).lex().filter(|token| !is_blank(token.kind())).nth(TOKENS).is_some() {
+        return too_many(sink);
+    }
+    let (document, errors) = DeTable::parse_recoverable(text);
     if !errors.is_empty() {
         syntax::report(sink, &document, &errors);
         return None;
     }
     let document = document.into_inner();
-    let values = document.values().map(count).sum::<usize>();
-    if values > VALUES {
-        let message = format!("there are {values} values");
-        let help =
-            format!("the largest cluster needs fewer than {VALUES}: look for repeated lines");
-        sink.error(0..0, message).help(help);
-        return None;
+    if document.values().map(count).sum::<usize>() > VALUES {
+        return too_many(sink);
     }
     Some(document)
 }

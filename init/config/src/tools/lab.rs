@@ -1,10 +1,15 @@
-//! Gives a cluster file for real machines the times of emulated ones.
+//! Adapts a cluster file for real machines to the lab: its times, its TLS and its tokens.
 
 use core::cmp::Reverse;
 
+use kodo_settings::admin::TokenRole;
 use toml::de::DeTable;
 
-use crate::cluster::Profile;
+use crate::cluster::{FileKind, Profile};
+use crate::shared::secrets::{Loader, hex, parse_tokens, sha256};
+
+/// The owner of the lab's token, in the nodes' logs.
+const TOKEN_NAME: &str = "kodo-lab";
 
 /// The times of the profile `lab`, for a file that writes its own.
 const TIMES: [(&str, &str); 5] = [
@@ -51,10 +56,68 @@ pub fn plain(text: &str) -> String {
     text
 }
 
+/// The text with one more operator's token, for the lab's own use. `load` reads a tokens file. A text
+/// with a mistake stays as it is, for the parser to report.
+#[must_use]
+pub fn with_token(text: &str, token: &str, load: Loader<'_>) -> String {
+    let fields = |name: &str, hash: &[u8], role: TokenRole| {
+        let role = if role == TokenRole::Viewer { "viewer" } else { "operator" };
+        [("name", name), ("sha256", &hex(hash)), ("role", role)]
+            .map(|(key, value)| format!("{key} = \"{value}\""))
+    };
+    let own = fields(TOKEN_NAME, &sha256(token), TokenRole::Operator);
+    let inline = |fields: &[String; 3]| format!("{{ {} }}, ", fields.join(", "));
+    let edit = || {
+        let file = DeTable::parse(text).ok()?.into_inner();
+        let admin = file.get("admin")?.get_ref().as_table()?;
+        if let Some((key, path)) = admin.get_key_value("tokens_file") {
+            let tokens =
+                parse_tokens(&load(FileKind::Tokens, path.get_ref().as_str()?).ok()?).ok()?;
+            let others = tokens.iter().map(|token| fields(&token.name, &token.sha256, token.role));
+            let all: String = others.chain([own.clone()]).map(|token| inline(&token)).collect();
+            return Some((key.span().start..path.span().end, format!("token = [{all}]")));
+        }
+        let start = admin.get("token")?.span().start;
+        Some(if text[start..].starts_with("[[") {
+            (text.len()..text.len(), format!("\n[[admin.token]]\n{}\n", own.join("\n")))
+        } else {
+            (start + 1..start + 1, inline(&own))
+        })
+    };
+    let mut edited = text.to_owned();
+    if let Some((place, new)) = edit() {
+        edited.replace_range(place, &new);
+    }
+    edited
+}
+
 #[cfg(test)]
 mod tests {
-    use super::slowed;
+    use super::*;
     use crate::cluster::Cluster;
+
+    #[test]
+    fn token_is_added_however_the_others_are_written() {
+        let example = include_str!("../../../../image/examples/web.toml");
+        let (before, rest) = example.split_once("[admin]").unwrap();
+        let after = &rest[rest.find("[[node]]").unwrap()..];
+        let hash = hex(&sha256("theirs"));
+        let load = |_, _: &str| Ok(format!("watcher {hash} viewer\n"));
+        for admin in [
+            "[admin]\ntokens_file = 'a' # note".to_owned(),
+            format!(
+                "[admin]\ntoken = [\n{{ name = 'watcher', sha256 = '{hash}', role = 'viewer' }}]"
+            ),
+            format!("[[admin.token]]\nname = 'watcher'\nsha256 = '{hash}'\nrole = 'viewer'"),
+        ] {
+            let text = with_token(&format!("{before}{admin}\n{after}"), "ours", &load);
+            let tokens = Cluster::parse("", &text, &load).unwrap().admin.unwrap().tokens;
+            let role =
+                |token| Some(tokens.iter().find(|known| known.sha256 == sha256(token))?.role);
+            assert_eq!(role("ours"), Some(TokenRole::Operator), "{admin}");
+            assert_eq!(role("theirs"), Some(TokenRole::Viewer), "{admin}");
+        }
+    }
 
     #[test]
     fn only_the_values_change_however_they_are_written() {

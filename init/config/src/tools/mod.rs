@@ -5,7 +5,6 @@ pub mod explain;
 #[cfg(feature = "report")]
 pub mod keys;
 pub mod lab;
-pub mod published;
 #[cfg(feature = "report")]
 pub mod report;
 #[cfg(feature = "report")]

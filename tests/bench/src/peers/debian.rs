@@ -33,10 +33,8 @@ impl Debian {
             return Err("Debian could not be installed".into());
         }
         let mut overlay = Tree::default();
-        for file in kodo_config::files::read_as(&sources.join("overlay"), "overlay")
-            .map_err(|unread| unread.error)?
-        {
-            overlay.file(&file.path, file.mode, file.content, "the bench");
+        for file in kodo_image::selection::read_all(&sources.join("overlay"))? {
+            overlay.file(&format!("overlay/{}", file.path), file.mode, file.content, "the bench");
         }
         for (path, text) in files {
             overlay.file(&format!("overlay{path}"), 0o644, text.as_bytes().into(), "the bench");

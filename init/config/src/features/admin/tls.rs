@@ -26,8 +26,12 @@ impl Choice for TokenRole {
 }
 
 impl Tls {
+    /// The default of [`Tls::directory`].
+    pub const DIRECTORY: &'static str = "tls";
     /// The name of the certificate of the authority in [`Tls::directory`].
     pub const AUTHORITY: &'static str = "authority.crt";
+    /// The name of its private key, which only the operator's host has.
+    pub const AUTHORITY_KEY: &'static str = "authority.key";
 
     pub(crate) fn read(
         sink: &mut Sink<'_>,
@@ -46,7 +50,7 @@ impl Tls {
         Tls {
             place: mode.as_ref().map_or(table.clone(), Text::span),
             mode: value(sink, mode).unwrap_or_default(),
-            directory: directory.map_or("tls".into(), Spanned::into_inner),
+            directory: directory.map_or(Tls::DIRECTORY.into(), Spanned::into_inner),
             certificates: Vec::new(),
         }
     }

@@ -65,6 +65,7 @@ pub(crate) fn add(
         let stem = &group_name[..group_name.len().min(NAME_MAX - SUFFIX.len())];
         let called = Name(format!("{stem}{SUFFIX}"));
         let service = Service {
+            environment_file: None,
             name: called.0.clone(),
             kind: ServiceKind::Root(Box::new(root(Spanned::new(place.clone(), origin())))),
             port,

@@ -30,6 +30,7 @@ impl Named for Service {
 
     fn rows(&self, old: Option<&Self>) -> Vec<Row> {
         let Service {
+            environment_file: _,
             name: _,
             kind: runs,
             port,

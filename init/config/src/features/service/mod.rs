@@ -348,6 +348,7 @@ fn service(
     }
     let name = name?;
     let service = Service {
+        environment_file: raw.environment_file.map(Spanned::into_inner),
         name: name.get_ref().0.clone(),
         kind: kind?,
         port,

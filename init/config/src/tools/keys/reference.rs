@@ -119,6 +119,45 @@ fn reference_of_keys_is_current() {
     assert_current("keys.md", &page);
 }
 
+/// `cli/tests/limits.rs` exceeds each limit on files.
+const INPUTS: &str = "## Files
+
+`kodo check`, `image` and `apply` refuse more, before they load it into memory.
+
+| file | at most |
+| --- | --- |
+| a cluster file, a text file that it names, or a `kodo.lock` | 4 MB |
+| values in a cluster file | 20,000 |
+| jobs of a service | 32 |
+| variables and arguments of a service | 32 kB |
+| a service's `files`, a recipe's overlay, or a `program` | 2 GB |
+| files and directories in a service's `files` or an overlay | 200,000 |
+| lines of a `.kodoignore` | 1,000 |
+| the files of all layers of a container image | 512 MB |
+| files, directories and links of all layers | 200,000 |
+| a path in a layer | 2,048 bytes |
+| layers | 128 |
+| entries of a container image's own archive | 4,096 |
+| that archive after decompression | 2 GB |
+| its index, manifest or configuration | 4 MB |
+| the headers of one entry in a tar archive, also of a volume | 4 MB |
+| a file for `kodo import` | 1 MB |
+
+Running nodes accept less: a cluster file of 128 kB with its secrets, and [about 40,000 files](../operate/configuration-changes.md#size).
+
+## Requests to the API
+
+A larger body gets the status 413.
+
+| body | at most |
+| --- | --- |
+| a command in JSON | 1 kB |
+| a request for a capture | 96 kB |
+| a sealed cluster file with the list of its services' files, or a part of those files | 4,224 kB |
+| a part of a volume's archive or of an image | 1 MB |
+| a part of the input of `kodo run` | 512 kB |
+";
+
 #[test]
 fn reference_of_limits_is_current() {
     use {
@@ -157,7 +196,7 @@ fn reference_of_limits_is_current() {
     assert_current(
         "limits.md",
         &format!(
-            "# Limits\n\n[Sizing](sizing.md) has the limits that depend on a node's memory.\n{table}"
+            "# Limits\n\n[Sizing](sizing.md) has the limits that depend on a node's memory.\n{table}{INPUTS}"
         ),
     );
 }

@@ -125,7 +125,8 @@ pub(super) fn ensure(device: &Path, kind: FileSystem, log: impl Fn(&str)) -> Out
         }
         _ => Err(format!(
             "it has no intact {name} file system, and is not blank, so it is not formatted. Repair it \
-             from another system, or erase all of it with `blkdiscard --zeroout`"
+             from another system. Erase it with `blkdiscard --zeroout` only if another replica or a backup \
+             has its newest writes"
         )),
     }
 }

@@ -59,6 +59,8 @@ pub(super) enum Wish {
     /// Nothing: there was only a `Hello`, which may be a replay.
     Unproven,
     Nothing,
+    /// Nothing: it only lists the files.
+    List,
     /// Hold the services down.
     Hold,
     /// Hold them, and replace the files.
@@ -111,6 +113,13 @@ struct Worker {
     news: Receiver<News>,
     /// The way for the pieces of an import, until the last one.
     pieces: Option<Sender<Vec<u8>>>,
+}
+
+#[derive(Clone, Copy)]
+enum Work {
+    Export,
+    List,
+    Import,
 }
 
 enum News {
@@ -179,13 +188,14 @@ impl Session {
                         Some(_) => Err("the services did not stay down".to_owned()),
                     };
                 }
-                Ok(match self.news()? {
-                    Some(News::Piece(bytes, total)) => Answer::Piece { bytes, total },
-                    Some(News::Ended(result)) => {
-                        Answer::Done(result.map_err(|error| error.to_string())?)
-                    }
-                    Some(News::Hungry) | None => Answer::Wait,
-                })
+                self.next_piece(Work::Export)
+            }
+            (Direction::Export, Request::List) => {
+                // The helper learns of the list before it can end.
+                if std::mem::replace(&mut self.wish, Wish::List) != Wish::List {
+                    return Ok(Answer::Wait);
+                }
+                self.next_piece(Work::List)
             }
             (Direction::Import, Request::Write(bytes)) => {
                 self.wish = Wish::Nothing;
@@ -208,9 +218,17 @@ impl Session {
         }
     }
 
+    fn next_piece(&mut self, work: Work) -> Outcome<Answer> {
+        Ok(match self.news(work)? {
+            Some(News::Piece(bytes, total)) => Answer::Piece { bytes, total },
+            Some(News::Ended(result)) => Answer::Done(result.map_err(|error| error.to_string())?),
+            Some(News::Hungry) | None => Answer::Wait,
+        })
+    }
+
     /// Gives an import its next piece, or the end of its input. False if it does not need that yet.
     fn feed(&mut self, piece: Option<Vec<u8>>) -> Outcome<bool> {
-        match (self.news()?, self.worker.as_mut()) {
+        match (self.news(Work::Import)?, self.worker.as_mut()) {
             (Some(News::Hungry), Some(worker)) => {
                 match piece.zip(worker.pieces.as_ref()) {
                     // If the worker has failed meanwhile, its next news is the reason.
@@ -229,8 +247,8 @@ impl Session {
     }
 
     /// The worker's next news, if it comes soon. Starts the worker first.
-    fn news(&mut self) -> Outcome<Option<News>> {
-        let start = || Worker::start(self.setup.direction, self.root.clone());
+    fn news(&mut self, work: Work) -> Outcome<Option<News>> {
+        let start = || Worker::start(work, self.root.clone());
         match self.worker.get_or_insert_with(start).news.recv_timeout(PATIENCE) {
             Ok(news) => Ok(Some(news)),
             Err(RecvTimeoutError::Timeout) => Ok(None),
@@ -267,16 +285,18 @@ fn empty(directory: &Path) -> Result<()> {
 }
 
 impl Worker {
-    fn start(direction: Direction, root: PathBuf) -> Worker {
+    fn start(work: Work, root: PathBuf) -> Worker {
         let ((sender, news), (pieces, input)) = (sync_channel(1), channel());
         let thread = thread::spawn(move || {
             let report =
                 |news| sender.send(news).map_err(|_| io::Error::from(ErrorKind::BrokenPipe));
-            let result = match direction {
-                Direction::Export => export(&root, report),
-                Direction::Import => {
-                    import(&root, || report(News::Hungry).map(|()| input.recv().ok()))
+            let result = match work {
+                Work::Export => export(&root, report),
+                Work::List => {
+                    let pieces = Outgoing(|piece| report(News::Piece(piece, 0)));
+                    pack::list(&root, BufWriter::with_capacity(PIECE, pieces))
                 }
+                Work::Import => import(&root, || report(News::Hungry).map(|()| input.recv().ok())),
             };
             // Nobody waits for the result of a cancelled transfer.
             let _ = report(News::Ended(result));

@@ -119,6 +119,8 @@ struct Transfer {
     asked_at: Duration,
     /// The child's latest wish.
     wish: Wish,
+    /// It lists the files before an import, so its end is not logged as that of an export.
+    is_list: bool,
     /// The services are being held down.
     holds: bool,
     /// The result of replacing the files.
@@ -181,12 +183,13 @@ impl Server<'_> {
         let before = std::mem::replace(&mut transfer.wish, wish.clone());
         let holds = matches!(wish, Wish::Hold | Wish::Replace) && transfer.replaced.is_none();
         let changed = std::mem::replace(&mut transfer.holds, holds) != holds;
+        transfer.is_list |= wish == Wish::List;
         if before == Wish::Unproven && wish != before {
-            let text = format!("{direction} by operator {}", relayed.operator);
-            self.volume.log(Class::INFO, &text);
+            let what = if transfer.is_list { "files listed".into() } else { direction.to_string() };
+            self.volume.log(Class::INFO, &format!("{what} by operator {}", relayed.operator));
         }
         match &wish {
-            Wish::End(_) if wish == before => {}
+            Wish::End(_) if wish == before || transfer.is_list => {}
             Wish::End(Ok(())) => self.volume.log(Class::INFO, &format!("{direction} complete")),
             Wish::End(Err(why)) => self.failed(direction, why),
             _ => {}
@@ -216,6 +219,7 @@ impl Server<'_> {
             direction,
             asked_at: clock::boottime(),
             wish: Wish::Unproven,
+            is_list: false,
             holds: false,
             replaced: None,
         });
@@ -265,7 +269,7 @@ impl Server<'_> {
     fn end(&mut self, why: &str) {
         let Some(transfer) = self.transfer.take() else { return };
         match &transfer.replaced {
-            _ if !transfer.is_active() => {}
+            _ if !transfer.is_active() || transfer.is_list => {}
             Some(Ok(())) => self.volume.log(Class::INFO, "import complete"),
             Some(Err(why)) => self.failed(transfer.direction, why),
             None => self.failed(transfer.direction, why),

@@ -10,7 +10,7 @@ use std::mem::ManuallyDrop;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use kodo_sealed::archive::Summary;
+use kodo_sealed::archive::{Summary, listed};
 use tar::{Builder, EntryType, Header};
 
 use super::staging::is_reserved;
@@ -72,6 +72,17 @@ pub(super) fn pack(root: &Path, before: Survey, out: impl Write) -> Result<Summa
     })?;
     ManuallyDrop::into_inner(archive).into_inner()?.flush()?;
     Ok(Summary { entries, changed: survey(root)? != before })
+}
+
+/// Writes the path and the size of each file and link.
+pub(super) fn list(root: &Path, mut out: impl Write) -> Result<Summary> {
+    walk(
+        root,
+        |name, found| {
+            if found.is_dir() { Ok(()) } else { out.write_all(&listed(name, found.len())) }
+        },
+    )?;
+    out.flush().map(|()| Summary::default())
 }
 
 /// Visits each file, directory and symbolic link, a directory before its content. What is removed

@@ -7,7 +7,7 @@ use std::process::Command;
 
 use kodo_api::Direction;
 use kodo_engine::Key;
-use kodo_sealed::archive::{Answer, PIECE, Request};
+use kodo_sealed::archive::{Answer, PIECE, Request, read_list};
 use tempfile::TempDir;
 
 use super::child::{Session, Setup, Stage, Step, Wish};
@@ -155,6 +155,31 @@ fn files_modes_and_owners_survive_in_both_directions() {
 }
 
 #[test]
+fn list_has_the_files_that_an_import_deletes() {
+    let root = tempfile::tempdir().unwrap();
+    shell(root.path(), "mkdir -p db/empty lost+found; echo 1234 > db/table; touch lost+found/1");
+    let mut operator = Operator::greet(Direction::Export, root.path());
+    let mut list = Vec::new();
+    loop {
+        match operator.ask(&Request::List, &Stage::Running) {
+            Answer::Piece { bytes, .. } => list.extend(bytes),
+            Answer::Wait => assert_eq!(operator.session.wish, Wish::List),
+            Answer::Done(_) => break,
+            other => panic!("{other:?}"),
+        }
+    }
+    assert_eq!(read_list(&list).collect::<Vec<_>>(), [(Path::new("db/table"), 5)]);
+}
+
+fn with_long_name() -> Vec<u8> {
+    let mut builder = tar::Builder::new(Vec::new());
+    let mut header = tar::Header::new_gnu();
+    header.set_size(0);
+    builder.append_data(&mut header, "a".repeat(5 << 20), std::io::empty()).unwrap();
+    builder.into_inner().unwrap()
+}
+
+#[test]
 fn bad_archive_changes_nothing() {
     let Some(volume) = volume() else { return };
     let before = listing(volume.path());
@@ -172,6 +197,7 @@ fn bad_archive_changes_nothing() {
         (tar("tar -c a f"), "not a file, directory or link"),
         (tar("tar -cS --format=pax s"), "sparse"),
         (tar("cd d; tar -cP ../a"), "leads out"),
+        (with_long_name(), "headers of an entry have more than 4 MB"),
     ] {
         let why = import(volume.path(), &archive).unwrap_err();
         assert!(why.contains(reason) && why.ends_with("unchanged"), "{reason}: {why}");

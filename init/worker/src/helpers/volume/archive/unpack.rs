@@ -2,22 +2,24 @@
 //! refused, because it is about to replace a volume's files.
 
 use std::error::Error as _;
-use std::io::{BufReader, Error, Read, Result};
+use std::io::{BufReader, Error, ErrorKind, Read, Result};
 use std::path::Path;
 
 use kodo_sealed::archive::Summary;
-use tar::{Archive, EntryType};
+use kodo_sealed::tar::Tar;
+use tar::EntryType;
 
 /// An archive ends with two blocks of zeroes. The parser reads the first.
 const BLOCK: usize = 512;
 
 pub(super) fn unpack(input: impl Read, into: &Path) -> Result<Summary> {
-    let mut archive = Archive::new(input);
-    archive.set_preserve_permissions(true);
-    archive.set_preserve_ownerships(true);
+    let mut tar = Tar::new(input);
+    tar.archive.set_preserve_permissions(true);
+    tar.archive.set_preserve_ownerships(true);
     let mut entries = 0;
-    for entry in archive.entries()? {
+    for entry in tar.entries()? {
         let mut entry = entry.map_err(|error| match entries {
+            _ if error.kind() == ErrorKind::FileTooLarge => error,
             0 => Error::other("this is not a tar archive; decompress a compressed one first"),
             _ => Error::other(format!("the archive is damaged after {entries} entries: {error}")),
         })?;
@@ -48,7 +50,7 @@ pub(super) fn unpack(input: impl Read, into: &Path) -> Result<Summary> {
             Err(error) => return refuse(&format!("cannot be unpacked: {}", cause(&error))),
         }
     }
-    expect_end(archive.into_inner())?;
+    expect_end(tar.into_inner())?;
     match entries {
         0 => Err(Error::other("the archive is empty")),
         _ => Ok(Summary { entries, changed: false }),
