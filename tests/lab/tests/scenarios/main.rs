@@ -44,6 +44,7 @@ mod policy;
 mod ports;
 mod postgresql;
 mod problems;
+mod procedures;
 mod processes;
 mod processors;
 mod promotable;
