@@ -87,9 +87,21 @@ pub(crate) fn reset() {
     let set = set_of(&[]);
     // SAFETY: `set` is valid; the old mask is not wanted.
     unsafe { libc::sigprocmask(libc::SIG_SETMASK, &raw const set, std::ptr::null_mut()) };
+    // The kernel's `sigaction`: the default handler, no flags, no restorer, an empty mask.
+    let default = [0_u64; 4];
     for number in 1..=31 {
+        // The C library's function takes a lock since glibc 2.41. Another thread of the parent may
+        // have held it, and the child would wait for ever.
         // SAFETY: restores a default action (Rust's start-up made SIGPIPE ignored); KILL
-        // and STOP refuse, which is right.
-        unsafe { libc::signal(number, libc::SIG_DFL) };
+        // and STOP refuse, which is right. `default` is valid, and the old action is not wanted.
+        unsafe {
+            libc::syscall(
+                libc::SYS_rt_sigaction,
+                number,
+                &raw const default,
+                0_usize,
+                size_of::<u64>(),
+            )
+        };
     }
 }
