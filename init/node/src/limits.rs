@@ -23,8 +23,9 @@ pub const MAC: usize = 17;
 pub const SLOT: usize = 8192;
 /// Bytes of one log line: as much as a wide terminal shows.
 pub const LOG_TEXT: usize = 200;
-/// Delay between the answer to a drill and the fault, so that the operator gets the answer.
-pub const DRILL_DELAY: kodo_engine::Now = kodo_engine::Now::from_millis(250);
+/// Delay between the answer to a drill and the fault, so that the operator gets the answer, also
+/// from a slow or busy node.
+pub const DRILL_DELAY: kodo_engine::Now = kodo_engine::Now::from_millis(1000);
 /// After a planned move of a VIP, the old node keeps its connections for this long: enough for a
 /// page with everything on it, or a download of ordinary size.
 pub const HAND_OVER: kodo_engine::Now = kodo_engine::Now::from_secs(30);
