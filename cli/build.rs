@@ -46,7 +46,7 @@ fn read_prebuilt(path: &Path) -> Vec<u8> {
 
 /// Compiles the node's programs for a release, into the directory `target`. Panics on failure.
 fn build(workspace: &Path, target: &Path) {
-    let status = compile(workspace, &NODE, Effort::Release, target).status();
+    let status = compile(workspace, &NODE, Effort::Release, target).arg("--quiet").status();
     assert!(
         status.expect("cargo runs").success(),
         "the node's programs do not compile: see above. They need the static C library (Debian: libc6-dev); with \

@@ -26,7 +26,7 @@ jobs:
     steps:
       - uses: actions/checkout@v4
         with:
-          # Scenarios build earlier releases.
+          # The tests build the previous release.
           fetch-depth: 0
           persist-credentials: false
       - uses: ./.github/actions/prepare

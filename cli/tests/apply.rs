@@ -1,7 +1,5 @@
 //! `kodo apply` and `kodo diff` as an operator runs them, against nodes that store a file.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output, Stdio};

@@ -1,7 +1,5 @@
 //! `kodo cable` on pseudo terminals that a thread connects like a cable.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
 use std::io::{ErrorKind, Read as _, Write as _};
 use std::process::{Command, Output, Stdio};
 use std::thread;

@@ -1,7 +1,5 @@
 //! The `kodo` program as an operator runs it, against nodes that answer as scripted.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
 use std::net::TcpListener;
 use std::process::{Command, Output, Stdio};
 use std::sync::mpsc;

@@ -1,7 +1,5 @@
 //! In a cluster's directory, commands find the nodes and the token by themselves.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
 use std::fs;
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::Path;

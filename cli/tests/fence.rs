@@ -1,7 +1,5 @@
 //! `kodo fence` as an operator runs it, with a simulated controller.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Output, Stdio};
@@ -48,6 +46,7 @@ fn said(output: &Output) -> (i32, String) {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn an_operator_switches_a_machine_off_and_on() {
     let simulator = Simulator::start(Machine::Obeys);
     let directory = tempfile::tempdir().unwrap();
@@ -83,6 +82,7 @@ fn an_operator_switches_a_machine_off_and_on() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_node_without_a_controller_is_named() {
     let simulator = Simulator::start(Machine::Obeys);
     let directory = tempfile::tempdir().unwrap();

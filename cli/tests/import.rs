@@ -1,7 +1,5 @@
 //! `kodo import` as an operator runs it: its output, files and exit codes.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
 use std::path::{Path, PathBuf};
 use std::process::{Command, Output};
 

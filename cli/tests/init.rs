@@ -1,7 +1,5 @@
 //! `kodo init` in an empty directory, as a new user runs it.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
 use std::fs;
 use std::os::unix::fs::PermissionsExt as _;
 use std::path::{Path, PathBuf};

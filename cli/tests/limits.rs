@@ -1,9 +1,5 @@
 //! Exceeds each limit on files that the manual states, with little memory and processor time.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
-mod common;
-
 use std::fs::{self, File};
 use std::io::Write as _;
 use std::path::Path;
@@ -11,7 +7,7 @@ use std::time::Instant;
 
 use tar::{EntryType, Header};
 
-use self::common::{container, limited, shell};
+use crate::common::{container, limited, shell};
 
 const MANUAL: &str = include_str!("../../docs/reference/limits.md");
 const GB: u64 = 1 << 30;
@@ -129,8 +125,8 @@ const CASES: &[(&str, &str, Case)] = &[
     ("the files of all layers", "larger than 512 MB", |home| {
         // Two layers that are the same file, of which one alone is more than the memory.
         let size = 300 << 20;
-        let manifest = common::MANIFEST.replace("LAYERS", "\"layer.tar\", \"layer.tar\"");
-        let config = common::CONFIG.replace("LAYERS", "\"sha256:1\", \"sha256:1\"");
+        let manifest = crate::common::MANIFEST.replace("LAYERS", "\"layer.tar\", \"layer.tar\"");
+        let config = crate::common::CONFIG.replace("LAYERS", "\"sha256:1\", \"sha256:1\"");
         let mut start = Vec::new();
         for (name, text) in [("manifest.json", manifest), ("config.json", config)] {
             start.extend(header(name, EntryType::Regular, text.len() as u64));

@@ -1,7 +1,5 @@
 //! The commands for pipelines, editors and hypervisors.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -60,6 +58,7 @@ net.core.somaxconn = 4096
 "#;
 
 #[test]
+#[ignore = "needs jsonschema"]
 fn independent_validator_accepts_every_example_and_rejects_mistakes() {
     if !Command::new("/usr/bin/python3")
         .args(["-c", "import jsonschema"])
@@ -89,6 +88,7 @@ fn independent_validator_accepts_every_example_and_rejects_mistakes() {
 }
 
 #[test]
+#[ignore = "needs Git"]
 fn clone_without_the_ignored_secrets_can_be_checked() {
     let (home, clone) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
     fs::write(home.path().join(".gitignore"), "notes.txt").unwrap();

@@ -1,7 +1,5 @@
 //! Cluster, key, token and password files as editors save them.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
 use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};

@@ -2,10 +2,6 @@
 //! the roots of services. Also
 //! tests the limits for input that multiplies.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
-mod common;
-
 use std::fs;
 use std::os::unix::fs::{FileExt as _, symlink};
 use std::process::Command;
@@ -16,7 +12,7 @@ use kodo_image::cache::Cache;
 use kodo_image::progress::Silent;
 use tempfile::TempDir;
 
-use self::common::{container, limited, shell};
+use crate::common::{container, limited, shell};
 
 const MARKER: &str = "7301958246";
 const FILES: [&str; 9] =
@@ -214,7 +210,7 @@ fn no_command_prints_a_secret_even_from_a_line_with_a_mistake() {
 }
 
 #[test]
-fn no_secret_is_published_or_offered_to_git() {
+fn no_secret_is_published() {
     let planted = Planted::new();
     let link = planted.home.path().join("site/page.html");
     let check = |target: &str| {
@@ -233,6 +229,13 @@ fn no_secret_is_published_or_offered_to_git() {
     }
     assert!(check("tls/authority.crt").1.contains("leaves its directory"));
     assert!(check("nothing").1.contains("not searched for secrets"));
+}
+
+#[test]
+#[ignore = "needs Git"]
+fn git_ignores_every_secret() {
+    let planted = Planted::new();
+    planted.write("site/page.html", "");
     let git = Command::new("sh")
         .args(["-c", "git init -q && git ls-files -o --exclude-standard"])
         .current_dir(&planted.home)

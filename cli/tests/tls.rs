@@ -1,7 +1,5 @@
 //! `kodo keygen --tls` and the client's HTTPS, judged by OpenSSL.
 
-#![expect(clippy::unwrap_used, reason = "a failing test")]
-
 use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
@@ -79,6 +77,7 @@ impl Site {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn the_authority_vouches_for_the_nodes_and_for_nothing_else() {
     let site = Site::new();
     assert!(site.is_valid("tls/node1.pem", "-verify_ip 192.168.0.18"));
@@ -105,6 +104,7 @@ fn the_authority_vouches_for_the_nodes_and_for_nothing_else() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn a_new_network_extends_the_authority_and_old_certificates_stay_valid() {
     let site = Site::new();
     let serial = || site.run("openssl", "x509 -in tls/authority.crt -noout -serial");
@@ -121,6 +121,7 @@ fn a_new_network_extends_the_authority_and_old_certificates_stay_valid() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn a_certificate_near_its_end_is_renewed_and_a_foreign_one_is_kept() {
     let site = Site::new();
     site.ending("tls/node2.pem");
@@ -164,6 +165,7 @@ fn certificates_that_would_lock_the_command_out_are_refused() {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn listed_certificate_is_trusted_and_the_one_that_it_replaces_is_not() {
     let site = Site::new();
     let old = Server::start(&site, "tls/node1.pem");
@@ -222,6 +224,7 @@ impl Drop for Server {
 }
 
 #[test]
+#[ignore = "needs OpenSSL"]
 fn the_client_trusts_only_its_authority() {
     let (site, other) = (Site::new(), Site::new());
     let server = Server::start(&site, "tls/node1.pem");

@@ -1,7 +1,5 @@
 //! Every way to name a node, a token and a cluster file, against a host that offers only HTTP.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
 use std::fs;
 use std::io::Read as _;
 use std::net::{SocketAddr, TcpListener};
@@ -113,6 +111,7 @@ const KINDS: [&str; 13] = [
 
 /// The impostor has the addresses of the nodes and the VIP, in a network namespace of its own.
 #[test]
+#[ignore = "needs root"]
 fn token_travels_by_http_only_where_the_owner_chose_it() {
     if !kodo_tests_skip::require_root() {
         return;

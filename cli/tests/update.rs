@@ -1,7 +1,5 @@
 //! `kodo update` against a mock node: what it sends, and what it refuses to send.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
 use std::io::Write;
 use std::process::Command;
 use std::sync::{Arc, Mutex};
@@ -161,7 +159,10 @@ fn an_older_node_gets_clear_text_only_with_consent() {
     let (code, text, node) = update(false, &slot, &[]);
     assert!(code == 1 && text.contains("--allow-clear-text") && node.uploaded.is_empty(), "{text}");
     let (code, text, node) = update(false, &slot, &["--allow-clear-text"]);
-    assert!(code == 0 && text.contains("clear text") && text.contains("change the key"), "{text}");
+    assert!(
+        code == 0 && text.contains("in clear text") && text.contains("change the key"),
+        "{text}"
+    );
     assert!(node.uploaded == slot);
 }
 

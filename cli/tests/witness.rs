@@ -1,8 +1,6 @@
 //! `kodo witness` as its administrator runs it: the real program on loopback, which gets questions
 //! from the nodes' own code, restarts and invalid datagrams.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
 use std::io::{BufRead as _, BufReader};
 use std::net::{SocketAddr, UdpSocket};
 use std::path::PathBuf;

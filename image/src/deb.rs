@@ -171,6 +171,7 @@ mod tests {
 
     /// Packages made by dpkg's own tool, in each compression.
     #[test]
+    #[ignore = "needs dpkg-deb"]
     fn unwraps_every_packing() {
         let dir = tempfile::tempdir().expect("a directory");
         let at = |name: &str| dir.path().join(name);

@@ -6,7 +6,7 @@ use std::process::ExitStatus;
 use std::sync::mpsc::{self, Receiver};
 use std::thread::JoinHandle;
 
-use kodo_program::{COMMAND, Effort, NODE, NODE_PROGRAM, Program, compile, compiled};
+use kodo_program::{COMMAND, Effort, NODE, Program, compile, compiled};
 use serde::Deserialize;
 
 use crate::cache::read;
@@ -38,7 +38,7 @@ impl Programs {
     ) -> impl FnOnce(&mut dyn Progress) -> Result<Vec<Vec<u8>>> {
         let (build, embedded) = match self {
             Self::Checkout(workspace, effort) => {
-                (Some(Build::start(workspace, programs, *effort, Path::new(""))), &[][..])
+                (Some(Build::start(workspace, programs, *effort)), &[][..])
             }
             Self::Carried(all) => (None, &all[..]),
         };
@@ -52,20 +52,12 @@ impl Programs {
     pub fn command(&self, progress: &mut dyn Progress) -> Result<PathBuf> {
         match self {
             Self::Checkout(workspace, _) => {
-                Ok(Build::start(workspace, &[COMMAND], Effort::Quick, Path::new(""))?
-                    .finish(progress)?
-                    .remove(0))
+                Ok(Build::start(workspace, &[COMMAND], Effort::Quick)?.finish(progress)?.remove(0))
             }
             Self::Carried(..) => std::env::current_exe()
                 .map_err(|error| Error::new("cannot find this program's file").because(error)),
         }
     }
-}
-
-/// Compiles the command with the node's programs embedded, for hosts without a checkout.
-pub fn release(workspace: &Path, progress: &mut dyn Progress) -> Result<PathBuf> {
-    let node = Build::start(workspace, &NODE, Effort::Release, Path::new(""))?.finish(progress)?;
-    Ok(Build::start(workspace, &[COMMAND], Effort::Release, &node[0])?.finish(progress)?.remove(0))
 }
 
 /// Picks a program from the embedded ones. `all` is in the order of `NODE`.
@@ -99,15 +91,10 @@ struct Build {
 }
 
 impl Build {
-    fn start(
-        workspace: &Path,
-        programs: &[Program],
-        effort: Effort,
-        carried: &Path,
-    ) -> Result<Build> {
-        let target = target_directory(workspace)?.join("node");
+    fn start(workspace: &Path, programs: &[Program], effort: Effort) -> Result<Build> {
+        let target = target_directory(workspace)?;
         let mut cargo = compile(workspace, programs, effort, &target);
-        cargo.args(["--message-format", "json-render-diagnostics"]).env(NODE_PROGRAM, carried);
+        cargo.args(["--quiet", "--message-format", "json-render-diagnostics"]);
         let (finished, crates) = mpsc::channel();
         let cargo = std::thread::spawn(move || {
             watched(&mut cargo, |line| {

@@ -1,8 +1,6 @@
 //! Cluster files with random features, until each pair of features has met on each suite. A file passes
 //! the test with the image's own programs, or is refused with a remedy. `KODO_SEED` gives other files.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
 use std::collections::BTreeSet;
 use std::fmt::Write as _;
 use std::path::Path;
@@ -353,12 +351,13 @@ fn all_pairs_meet(suite: &str) {
 }
 
 #[test]
-#[ignore = "long"]
+#[ignore = "long, on Debian 12"]
 fn all_pairs_of_features_start_on_bookworm() {
     all_pairs_meet("bookworm");
 }
 
 #[test]
+#[ignore = "needs apt and user namespaces"]
 fn all_pairs_of_features_start_on_trixie() {
     all_pairs_meet("trixie");
 }

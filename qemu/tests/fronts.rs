@@ -1,9 +1,5 @@
 //! Scripts and the second terminal, with real machines and a guest of two hundred bytes.
 
-#![allow(clippy::unwrap_used, reason = "a test says what failed by failing")]
-
-mod guest;
-
 use std::time::{Duration, Instant};
 
 use kodo_qemu::front::{control, run_script};
@@ -13,7 +9,7 @@ use tempfile::TempDir;
 const SOON: Duration = Duration::from_secs(30);
 
 fn lab(dir: &TempDir) -> Lab {
-    let boot = guest::write(dir.path());
+    let boot = crate::guest::write(dir.path());
     let options = Options {
         accel: Some(Accel::Tcg),
         memory_mb: 16,
@@ -24,6 +20,7 @@ fn lab(dir: &TempDir) -> Lab {
 }
 
 #[test]
+#[ignore = "needs QEMU"]
 fn a_script_and_a_second_terminal_work_on_one_lab() {
     let dir = tempfile::tempdir().unwrap();
     let home = dir.path().join("home");
@@ -64,6 +61,7 @@ fn a_script_and_a_second_terminal_work_on_one_lab() {
 }
 
 #[test]
+#[ignore = "needs QEMU"]
 fn a_script_fails_where_its_expectation_does() {
     let dir = tempfile::tempdir().unwrap();
     let script =
@@ -76,6 +74,7 @@ fn a_script_fails_where_its_expectation_does() {
 }
 
 #[test]
+#[ignore = "needs QEMU"]
 fn a_home_holds_one_lab() {
     let dir = tempfile::tempdir().unwrap();
     let home = dir.path().join("home");

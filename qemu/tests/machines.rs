@@ -1,10 +1,6 @@
 //! Machines with real QEMU processes and a guest of two hundred bytes: power, resets, consoles, the
 //! null-modem line and carriers. Also checks that no machine outlives the lab.
 
-#![allow(clippy::unwrap_used, reason = "a test says what failed by failing")]
-
-mod guest;
-
 use std::io::{BufRead, BufReader};
 use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
@@ -16,7 +12,7 @@ const SOON: Duration = Duration::from_secs(30);
 
 fn lab() -> (TempDir, Lab) {
     let dir = tempfile::tempdir().unwrap();
-    let boot = guest::write(dir.path());
+    let boot = crate::guest::write(dir.path());
     let options = Options { accel: Some(Accel::Tcg), memory_mb: 16, ..Options::default() };
     let lab = Lab::start(&boot, options).unwrap();
     (dir, lab)
@@ -35,6 +31,7 @@ fn sees(lab: &Lab, since: Mark, is_it: impl Fn(&Event) -> bool) {
 }
 
 #[test]
+#[ignore = "needs QEMU"]
 fn the_power_switch_and_the_carriers() {
     let (_dir, lab) = lab();
     let start = lab.mark();
@@ -61,6 +58,7 @@ fn the_power_switch_and_the_carriers() {
 }
 
 #[test]
+#[ignore = "needs QEMU"]
 fn resets_and_endings_are_noticed() {
     let (_dir, lab) = lab();
     let start = lab.mark();
@@ -87,6 +85,7 @@ fn resets_and_endings_are_noticed() {
 }
 
 #[test]
+#[ignore = "needs QEMU"]
 fn the_null_modem_line_carries_loses_and_heals() {
     let (_dir, lab) = lab();
     let start = lab.mark();
@@ -115,6 +114,7 @@ fn the_null_modem_line_carries_loses_and_heals() {
 }
 
 #[test]
+#[ignore = "needs QEMU"]
 fn paused_and_stalled_machines_do_not_hold_the_lab_up() {
     let (_dir, lab) = lab();
     let start = lab.mark();
@@ -161,9 +161,10 @@ fn paused_and_stalled_machines_do_not_hold_the_lab_up() {
 }
 
 #[test]
+#[ignore = "needs QEMU"]
 fn a_machine_that_cannot_start_says_why() {
     let dir = tempfile::tempdir().unwrap();
-    let boot = guest::write(dir.path());
+    let boot = crate::guest::write(dir.path());
     let options = Options {
         accel: Some(Accel::Tcg),
         qemu_args: vec!["-device".into(), "no-such-thing".into()],
@@ -177,7 +178,7 @@ fn a_machine_that_cannot_start_says_why() {
 
 /// Not a test, but the lab that [`machines_die_with_a_lab_that_is_killed`] kills.
 #[test]
-#[ignore = "run by another test, in a process of its own"]
+#[ignore = "a part of another test"]
 fn a_lab_to_be_killed() {
     let (_dir, lab) = lab();
     lab.power_on_all().unwrap();
@@ -190,9 +191,10 @@ fn a_lab_to_be_killed() {
 }
 
 #[test]
+#[ignore = "needs QEMU"]
 fn machines_die_with_a_lab_that_is_killed() {
     let mut child = Command::new(std::env::current_exe().unwrap())
-        .args(["--ignored", "--exact", "a_lab_to_be_killed", "--nocapture"])
+        .args(["--ignored", "--exact", "machines::a_lab_to_be_killed", "--nocapture"])
         .stdout(Stdio::piped())
         .spawn()
         .unwrap();

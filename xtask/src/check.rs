@@ -2,18 +2,18 @@
 
 use std::collections::BTreeSet;
 use std::path::Path;
-use std::time::Instant;
 
 use kodo_program::cargo;
 
-use crate::binaries::{self, Show};
+use crate::progress::step;
+use crate::suite::{self, COMPUTES, NEEDS, Suite};
 use crate::tally::Tally;
-use crate::{Result, changes, test, workspace};
+use crate::{Common, Result, changes, concerns, workspace};
 
 /// Check the format, lints and tests of the changed crates
 ///
-/// Installs nothing and boots no machine. Crates that only depend on the changed ones are left to
-/// `cargo xtask test`.
+/// Downloads no tools and boots no image, but names the long scenarios that the change concerns. Crates that only depend on the
+/// changed ones are left to `cargo xtask test`.
 #[derive(clap::Args)]
 pub(crate) struct Args {
     /// Compare with this commit; by default, check the work that is not pushed, or else the last commit
@@ -43,37 +43,52 @@ pub(crate) fn run(args: &Args) -> Result {
         println!("nothing has changed");
         return Ok(());
     }
-    println!("== {}", Vec::from_iter(crates.iter().copied()).join(", "));
-    let mut packages = Vec::new();
-    for directory in crates {
-        packages.extend(["--package".to_owned(), package_name(&root.join(directory))?]);
-    }
-    let packages = Vec::from_iter(packages.iter().map(String::as_str));
-    let mut passed = true;
-    for (name, command, options) in [
-        ("format", "fmt", &["--check"][..]),
-        ("lints", "clippy", &["--quiet", "--locked", "--all-targets", "--", "-D", "warnings"]),
-    ] {
-        let start = Instant::now();
-        let status =
-            cargo().arg(command).args(&packages).args(options).current_dir(&root).status()?;
-        println!("{}", binaries::row(start.elapsed(), status.success(), name));
-        passed &= status.success();
-    }
-    let mut tally = Tally::for_this_host();
-    for binary in binaries::build(&packages)? {
-        if !test::boots_machines(&binary.name) {
-            passed &= binary.run(&[], Show::Program, &mut tally)?;
-        }
+    println!("changed: {}", crates.iter().copied().collect::<Vec<_>>().join(", "));
+    let packages: Vec<String> = crates
+        .iter()
+        .map(|directory| package_option(&root.join(directory)))
+        .collect::<Result<_>>()?;
+    let run = |command: &str, options: &[&str]| {
+        xtask::run(cargo().arg(command).args(&packages).args(options).current_dir(&root))
+    };
+    let lints = ["--quiet", "--locked", "--all-targets", "--", "-D", "warnings"];
+    let mut tally = Tally::default();
+    let outcomes = [
+        step("format", || run("fmt", &["--check"])),
+        step("lints", || run("clippy", &lints)),
+        step("tests", || test(&Suite::build(packages.clone())?, &mut tally)),
+    ];
+    outcomes.iter().for_each(|outcome| println!("{}", outcome.row()));
+    let modules: Vec<String> = concerns::of(&paths)?.into_iter().collect();
+    if !modules.is_empty() {
+        println!("The change concerns long scenarios: cargo xtask test {}", modules.join(" "));
     }
     println!("{}", tally.summary());
-    passed.then_some(()).ok_or_else(|| "the check has failed".into())
+    if outcomes.iter().all(|it| it.passed) { Ok(()) } else { Err("the check has failed".into()) }
 }
 
-fn package_name(directory: &Path) -> Result<String> {
+/// Runs the tests that boot no image.
+fn test(suite: &Suite, tally: &mut Tally) -> Result {
+    tally.add(suite::run(suite.command(cargo(), &["--tests"]), None)?);
+    let ignored =
+        suite.ignored.iter().filter(|(_, reason)| reason.starts_with(NEEDS) || reason == COMPUTES);
+    let ignored: Vec<&str> = ignored.map(|(test, _)| test.as_str()).collect();
+    let with_tools = |program| Common { no_install: true }.with_tools("tests", program);
+    if !with_tools("true").output()?.status.success() {
+        let reason = "needs the tools that `cargo xtask test system` unpacks";
+        tally.skipped.extend(ignored.into_iter().map(|test| (test.into(), reason.into())));
+    } else if !ignored.is_empty() {
+        let command = suite.named(with_tools(env!("CARGO")), &["--tests"], &ignored);
+        tally.add(suite::run(command, None)?);
+    }
+    tally.verdict()
+}
+
+/// Cargo's option that selects the package in this directory.
+fn package_option(directory: &Path) -> Result<String> {
     let manifest = std::fs::read_to_string(directory.join("Cargo.toml"))?;
     let name = manifest.lines().find_map(|line| line.strip_prefix("name = "));
-    Ok(name.ok_or("a crate has no name")?.trim_matches('"').to_owned())
+    Ok(format!("--package={}", name.ok_or("a crate has no name")?.trim_matches('"')))
 }
 
 #[cfg(test)]

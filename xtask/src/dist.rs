@@ -9,9 +9,9 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
-use kodo_host_tools::{Need, Steps, Tools};
+use kodo_program::{COMMAND, Effort, INIT, NODE, NODE_PROGRAM, compiled};
 
-use crate::{Result, target, workspace};
+use crate::{ANALYSIS, Common, Result, cargo_run, target, workspace};
 
 const VERSION: &str = env!("CARGO_PKG_VERSION");
 
@@ -82,21 +82,25 @@ fn pack(directory: &Path, archive: &Path) -> Result {
     output(&mut tar).map(drop)
 }
 
-fn compile(tools: &Tools) -> Result<PathBuf> {
-    tools.host.require(&[Need::StaticLinker, Need::Git])?;
-    Ok(kodo_image::program::release(&workspace(), &mut Steps::new())?)
+/// Compiles the command with the node's programs embedded, for hosts without a checkout.
+fn compile() -> Result<PathBuf> {
+    let target = target();
+    let cargo = |programs| kodo_program::compile(&workspace(), programs, Effort::Release, &target);
+    xtask::run(&mut cargo(&NODE))?;
+    xtask::run(cargo(&[COMMAND]).env(NODE_PROGRAM, compiled(&INIT, Effort::Release, &target)))?;
+    Ok(compiled(&COMMAND, Effort::Release, &target))
 }
 
 /// `cargo xtask package`: only the Debian package.
-pub(crate) fn package(tools: &Tools) -> Result {
-    println!("{}", package::build(&compile(tools)?, &target())?.display());
+pub(crate) fn package() -> Result {
+    println!("{}", package::build(&compile()?, &target())?.display());
     Ok(())
 }
 
-pub(crate) fn run(tools: &Tools) -> Result {
-    tools.host.require(&[Need::Umoci, Need::Mmdebstrap])?;
-    let (command, dist) = (compile(tools)?, emptied("dist")?);
-    let sbom = format!("{:#}\n", kodo_image::sbom::of_release());
+pub(crate) fn run(common: Common) -> Result {
+    let command = compile()?;
+    let dist = emptied("dist")?;
+    let sbom = output(cargo_run(ANALYSIS).arg("sbom"))?;
     fs::write(dist.join(format!("kodo-{VERSION}.spdx.json")), sbom)?;
 
     println!("== archive");
@@ -111,7 +115,7 @@ pub(crate) fn run(tools: &Tools) -> Result {
     println!("== manual");
     pack(&site::build()?, &dist.join(format!("kodo-{VERSION}-manual.tar.gz")))?;
     println!("== container image");
-    container::build(&package, &dist.join(format!("kodo-{VERSION}-container.tar")))?;
+    container::build(common, &package, &dist.join(format!("kodo-{VERSION}-container.tar")))?;
 
     let mut names = Vec::from_iter(fs::read_dir(&dist)?.flatten().map(|entry| entry.file_name()));
     names.sort();

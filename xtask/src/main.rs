@@ -1,12 +1,15 @@
 //! `cargo xtask COMMAND`: the entry point for all development tasks.
 //!
-//! Owns only the command line; each command has its own module. `sim`, `model` and `bench` are in
-//! programs of their own, so that a first `cargo xtask lab` does not wait for them to compile.
+//! Owns only the command line; each command has its own module. This program links nothing of the
+//! product, so that it is ready in seconds. It passes commands that need the product on to others.
 
-mod binaries;
 mod changes;
 mod check;
+mod concerns;
 mod dist;
+mod previous;
+mod progress;
+mod suite;
 mod tally;
 mod test;
 
@@ -14,8 +17,7 @@ use std::os::unix::process::CommandExt as _;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use kodo_host_tools::{Result, image, lab};
-use xtask::{Common, finish, prepare, target, workspace};
+use xtask::{Common, Result, finish, target, workspace};
 
 /// kodo's development tool: builds images, runs the lab, tests and measures.
 #[derive(Parser)]
@@ -29,8 +31,10 @@ struct Cli {
 
 #[derive(Subcommand)]
 enum Command {
-    Image(image::Args),
-    Lab(lab::Args),
+    /// Build the boot image of a cluster: `kodo image` of this checkout
+    Image(Forwarded),
+    /// Run a cluster in QEMU: `kodo lab` of this checkout
+    Lab(Forwarded),
     /// Measure the booted image or parts of it
     Bench(Forwarded),
     /// Run the simulator with many seeds
@@ -55,31 +59,46 @@ struct Forwarded {
     arguments: Vec<String>,
 }
 
+const KODO: &[&str] = &["--bin", "kodo"];
+const ANALYSIS: &[&str] = &["--bin", "xtask-analysis"];
+const PROOF: &[&str] = &["--package", "xtask-proof", "--profile", "proof"];
+
 fn main() -> ExitCode {
-    let cli = Cli::parse();
-    let tools = cli.common.tools();
-    finish(match cli.command {
-        Command::Image(args) => image::run(&args, &tools),
-        Command::Lab(args) => lab::run(&args, &tools),
-        Command::Bench(_) => forward("xtask-analysis", "test"),
-        Command::Sim(_) | Command::Model(_) => forward("xtask-proof", "proof"),
+    let Cli { common, command } = Cli::parse();
+    let flag = common.flag();
+    finish(match command {
+        Command::Image(rest) => forward(cargo_run(KODO).arg("image").args(flag), rest),
+        Command::Lab(rest) => {
+            let mut kodo = cargo_run(KODO);
+            kodo.arg("lab").args(flag);
+            // A second terminal finds the lab from any directory of the checkout.
+            if !rest.arguments.iter().any(|word| word.starts_with("--dir")) {
+                kodo.arg("--dir").arg(workspace().join(".lab"));
+            }
+            forward(&mut kodo, rest)
+        }
+        Command::Bench(rest) => forward(cargo_run(ANALYSIS).arg("bench").args(flag), rest),
+        Command::Sim(rest) => forward(cargo_run(PROOF).arg("sim"), rest),
+        Command::Model(rest) => forward(cargo_run(PROOF).arg("model"), rest),
         Command::Check(args) => check::run(&args),
-        Command::Test(args) => test::run(&args, &tools),
-        Command::Package => dist::package(&tools),
-        Command::Dist => dist::run(&tools),
+        Command::Test(args) => test::run(&args, common),
+        Command::Package => dist::package(),
+        Command::Dist => dist::run(common),
         Command::Site => {
             dist::site::build().map(|site| println!("{}", site.join("index.html").display()))
         }
     })
 }
 
-/// Replaces this process by the program of a package, with the same arguments.
-fn forward(package: &str, profile: &str) -> Result {
-    let error = kodo_program::cargo()
-        .args(["run", "--profile", profile, "--package", package, "--manifest-path"])
-        .arg(workspace().join("Cargo.toml"))
-        .arg("--")
-        .args(std::env::args_os().skip(1))
-        .exec();
-    Err(format!("cannot run cargo: {error}").into())
+/// The command that builds and runs a program of the checkout. Further arguments are the program's.
+fn cargo_run(program: &[&str]) -> std::process::Command {
+    let mut cargo = kodo_program::cargo();
+    cargo.arg("run").args(program).arg("--manifest-path").arg(workspace().join("Cargo.toml"));
+    cargo.arg("--");
+    cargo
+}
+
+/// Replaces this process by a command.
+fn forward(command: &mut std::process::Command, rest: Forwarded) -> Result {
+    Err(format!("cannot run cargo: {}", command.args(rest.arguments).exec()).into())
 }

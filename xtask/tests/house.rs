@@ -157,6 +157,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
         ],
     ),
     ("kodo-qemu", &[]),
+    ("xtask", &["kodo-program", "kodo-tests-skip"]),
 ];
 
 /// Crates that make decisions: no std, no clock, no I/O, no allocation.
@@ -191,8 +192,16 @@ fn output(program: &str, args: &[&str]) -> String {
     String::from_utf8(output.stdout).expect("UTF-8")
 }
 
-fn tracked(pattern: &str) -> Vec<PathBuf> {
-    output("git", &["ls-files", "--", pattern]).lines().map(PathBuf::from).collect()
+/// The files that Git does not ignore, and whose paths begin and end like this.
+fn files(beginning: &str, end: &str) -> Vec<PathBuf> {
+    let mut walk = ignore::WalkBuilder::new(root());
+    walk.hidden(false).parents(false).require_git(false);
+    let entries = walk.filter_entry(|entry| entry.file_name() != ".git").build().flatten();
+    let files = entries.filter(|entry| entry.path().is_file());
+    let paths = files.filter_map(|file| Some(file.path().strip_prefix(root()).ok()?.to_owned()));
+    paths
+        .filter(|path| path.starts_with(beginning) && path.to_string_lossy().ends_with(end))
+        .collect()
 }
 
 #[test]
@@ -270,6 +279,37 @@ fn sbom_lists_the_crates_that_the_programs_link() {
     assert!(listed == found, "image/crates.txt is outdated: run this test with KODO_BLESS=1");
 }
 
+/// Otherwise `cargo test` would compile crates again that `cargo build` has compiled.
+#[test]
+fn tests_turn_no_feature_on() {
+    let crates = |edges| -> BTreeSet<String> {
+        let words = "tree --offline --workspace --prefix=none --format={p}{f}".split(' ');
+        let tree = output("cargo", &words.chain(["--edges", edges]).collect::<Vec<_>>());
+        tree.lines().map(|line| line.trim_end_matches(" (*)").to_owned()).collect()
+    };
+    let with_tests = crates("normal,build,dev");
+    let changed: Vec<String> = crates("normal,build").difference(&with_tests).cloned().collect();
+    assert_eq!(changed, [""; 0], "add the features of their tests to xtask/analysis/Cargo.toml");
+}
+
+#[test]
+fn each_crate_has_one_program_of_integration_tests() {
+    for manifest in files("", "/Cargo.toml") {
+        let tests = root().join(&manifest).with_file_name("tests");
+        let modules = std::fs::read_to_string(tests.join("main.rs"));
+        let mut programs = 0;
+        for path in std::fs::read_dir(&tests).into_iter().flatten().flatten().map(|it| it.path()) {
+            let name = path.file_stem().expect("a name").display();
+            if path.extension().is_none_or(|it| it != "rs") && !path.join("main.rs").exists() {
+                continue;
+            }
+            let is_module = modules.as_ref().is_ok_and(|it| it.contains(&format!("mod {name};")));
+            programs += usize::from(!is_module);
+        }
+        assert!(programs <= 1, "{}: make its files modules of one main.rs", tests.display());
+    }
+}
+
 #[test]
 fn pid_1_links_no_parser_no_tls_and_no_async_runtime() {
     let all = linked("kodo-pid1");
@@ -296,7 +336,7 @@ fn deciding_crates_are_no_std_and_read_no_clock() {
             lib.contains("#![no_std]") || lib.contains("#![cfg_attr(not(test), no_std)]"),
             "{krate} must be no_std"
         );
-        for file in tracked(&format!("{krate}/src/*.rs")) {
+        for file in files(&format!("{krate}/src"), ".rs") {
             let text = std::fs::read_to_string(root().join(&file)).expect("source");
             let shipped = text.split("#[cfg(test)]").next().expect("a first part");
             for word in ["extern crate std", "extern crate alloc", "Instant::now", "cfg(feature"] {
@@ -316,7 +356,7 @@ fn deciding_crates_are_no_std_and_read_no_clock() {
 /// it.
 #[test]
 fn the_engine_names_no_kind_of_resource() {
-    let files = tracked("init/engine/src/*.rs");
+    let files = files("init/engine/src", ".rs");
     assert!(!files.is_empty());
     for file in files {
         let text = std::fs::read_to_string(root().join(&file)).expect("source");
@@ -334,7 +374,7 @@ fn unsafe_lives_in_sys_only() {
     let allowed = |file: &Path| {
         file.starts_with("init/sys") || file.components().any(|part| part.as_os_str() == "tests")
     };
-    for file in tracked("*.rs").into_iter().filter(|file| !allowed(file)) {
+    for file in files("", ".rs").into_iter().filter(|file| !allowed(file)) {
         let text = std::fs::read_to_string(root().join(&file)).expect("source");
         for (at, line) in text.lines().enumerate() {
             let code = line.split("//").next().unwrap_or_default();
@@ -352,7 +392,7 @@ fn unsafe_lives_in_sys_only() {
 
 #[test]
 fn every_version_stands_in_the_workspace_manifest() {
-    for manifest in tracked("*/Cargo.toml") {
+    for manifest in files("", "/Cargo.toml") {
         let text = std::fs::read_to_string(root().join(&manifest)).expect("manifest");
         let table: toml::Table = text.parse().expect("TOML");
         for section in ["dependencies", "dev-dependencies", "build-dependencies"] {
@@ -368,7 +408,7 @@ fn every_version_stands_in_the_workspace_manifest() {
 
 #[test]
 fn nothing_else_stands_at_the_top() {
-    let tops: BTreeSet<String> = tracked(".")
+    let tops: BTreeSet<String> = files("", "")
         .iter()
         .filter_map(|file| file.components().next())
         .map(|part| part.as_os_str().to_string_lossy().into_owned())
@@ -384,7 +424,7 @@ fn nothing_else_stands_at_the_top() {
 
 #[test]
 fn every_file_with_code_says_what_it_owns() {
-    for file in tracked("*.rs") {
+    for file in files("", ".rs") {
         let text = std::fs::read_to_string(root().join(&file)).expect("source");
         assert!(text.starts_with("//!"), "{}: begins without a module doc", file.display());
     }
@@ -409,7 +449,7 @@ fn imported_commands(source: &str, depth: usize) -> BTreeSet<String> {
 #[test]
 fn no_import_circle_spans_two_commands() {
     let mut imports: BTreeMap<String, BTreeSet<String>> = BTreeMap::new();
-    for file in tracked("cli/src/*.rs") {
+    for file in files("cli/src", ".rs") {
         let source = std::fs::read_to_string(root().join(&file)).expect("source");
         let path = file.with_extension("").display().to_string();
         match Vec::from_iter(path.trim_end_matches("/mod").split('/').skip(2))[..] {
@@ -446,7 +486,7 @@ fn anchor(heading: &str) -> String {
 #[test]
 fn links_lead_somewhere() {
     let read = |page: &Path| std::fs::read_to_string(root().join(page)).expect("a page");
-    for page in tracked("*.md") {
+    for page in files("", ".md") {
         let text = read(&page);
         let links = text.split("](").skip(1);
         for link in links.filter_map(|rest| rest.split(')').next()) {

@@ -6,7 +6,6 @@ use crate::{DEFAULT_FILE, Host, Need, Result, Steps, Tools};
 use kodo_config::Severity;
 use kodo_image::cache::Cache;
 use kodo_image::disk::{Disk, Keys, Sizes};
-use kodo_image::program::Programs;
 use kodo_image::progress::Progress;
 use kodo_image::{Built, Request, apt, artefact, plan, report};
 use std::path::{Path, PathBuf};
@@ -212,9 +211,6 @@ pub fn build(
     tools: &Tools,
     options: impl FnOnce(&mut Request),
 ) -> Result<Built> {
-    if let Programs::Checkout(..) = tools.programs {
-        tools.host.require(&[Need::StaticLinker])?;
-    }
     let mut steps = Steps::new();
     let (plan, notes) = match text {
         Some(text) => plan::load_text(cluster, text)?,

@@ -121,12 +121,7 @@ fn start(args: &Args, tools: &Tools, home: &Path, log: &Path) -> Result<(Lab, Re
         )
         .into());
     }
-    match (&args.boot, &tools.programs) {
-        (None, Programs::Checkout(..)) => {
-            tools.host.require(&[Need::Qemu, Need::StaticLinker])?;
-        }
-        _ => tools.host.require(&[Need::Qemu])?,
-    }
+    tools.host.require(&[Need::Qemu])?;
     let token = match &args.boot {
         Some(_) => token_of_image(args),
         None => lab_token::create()?,

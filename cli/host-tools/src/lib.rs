@@ -1,5 +1,4 @@
-//! The commands for building images and running labs. `kodo image` and `kodo lab` use this crate,
-//! and so do `cargo xtask image` and `cargo xtask lab`.
+//! The commands for building images and running labs. `kodo image` and `kodo lab` use this crate.
 
 pub mod image;
 pub mod lab;

@@ -5,13 +5,17 @@
 pub mod link;
 pub mod release;
 
-use std::ffi::OsString;
+use std::ffi::{OsStr, OsString};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 /// The only target that every host's toolchain has. It must be named: without `--target` the flags
 /// below would also apply to procedural macros, which cannot be static.
 const TARGET: &str = "x86_64-unknown-linux-gnu";
+/// The directory for optimised builds. Their flags differ from those of the host's build, and each
+/// would discard the other's results.
+const OPTIMISED: &str = "node";
+const PROFILE: &str = "image";
 /// Static and position-independent. Address randomisation costs 68 kB; it protects the children
 /// that parse untrusted input.
 const FLAGS: &str = "-Ctarget-feature=+crt-static";
@@ -23,13 +27,16 @@ const RANDOM: &str = "--cfg=getrandom_backend=\"linux_getrandom\"";
 /// embeds no program. The others of [`NODE`] are taken from the same directory.
 pub const NODE_PROGRAM: &str = "KODO_NODE_PROGRAM";
 
-/// Variable with the path of a `kodo` that is compiled already, for the lab's scenarios.
-pub const COMMAND_PROGRAM: &str = "KODO_COMMAND";
+/// Variable that chooses [`Effort::Quick`] for images of a checkout.
+pub const QUICK: &str = "KODO_QUICK";
+
+/// Variable with the path of `kodo` of the previous release, for the lab's scenarios.
+pub const PREVIOUS: &str = "KODO_PREVIOUS";
 
 /// How far the compiler optimises a program.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Effort {
-    /// Short compile time, for developers.
+    /// What `cargo build` and `cargo test` compile anyway.
     Quick,
     /// Full optimisation, for users.
     Release,
@@ -64,31 +71,39 @@ pub const ACME: Program =
 /// The command for operators and witnesses.
 pub const COMMAND: Program = Program { package: "kodo", bin: "kodo", what: "the kodo command" };
 
-/// The command line that compiles programs of the checkout at `workspace`. `target` must be a
-/// directory of its own: the flags differ from those of the host's build, and each build would
-/// discard the other's results.
+/// The command line that compiles programs of the checkout at `workspace`, whose build results are
+/// in `target`.
 #[must_use]
 pub fn compile(workspace: &Path, programs: &[Program], effort: Effort, target: &Path) -> Command {
-    // With all packages named, libraries get the same features whichever programs are built, and are compiled once.
-    let packages = if programs.contains(&COMMAND) { programs } else { &NODE };
     let mut command = cargo();
     command
         .current_dir(workspace)
-        .args(["build", "--quiet", "--locked"])
-        .args(packages.iter().flat_map(|package| ["--package", package.package]))
+        .args(["build", "--locked"])
         .args(programs.iter().flat_map(|program| ["--bin", program.bin]))
-        .args(["--profile", effort.profile(), "--target", TARGET])
-        .arg("--target-dir")
-        .arg(target)
-        .env_remove("RUSTFLAGS")
-        .env("CARGO_ENCODED_RUSTFLAGS", flags(workspace, effort));
+        .arg("--target-dir");
+    // With all packages named, libraries get the same features whichever programs are built, and
+    // are compiled once.
+    let packages = if programs.contains(&COMMAND) { programs } else { &NODE };
+    match effort {
+        Effort::Quick => command.arg(target).arg("--workspace"),
+        Effort::Release => command
+            .arg(target.join(OPTIMISED))
+            .args(packages.iter().flat_map(|package| ["--package", package.package]))
+            .args(["--profile", PROFILE, "--target", TARGET])
+            .env_remove("RUSTFLAGS")
+            .env("CARGO_ENCODED_RUSTFLAGS", flags(workspace)),
+    };
     command
 }
 
 /// The path of the compiled program.
 #[must_use]
 pub fn compiled(program: &Program, effort: Effort, target: &Path) -> PathBuf {
-    target.join(TARGET).join(effort.profile()).join(program.bin)
+    let directory = match effort {
+        Effort::Quick => target.join("debug"),
+        Effort::Release => target.join(OPTIMISED).join(TARGET).join(PROFILE),
+    };
+    directory.join(program.bin)
 }
 
 impl Program {
@@ -100,29 +115,20 @@ impl Program {
 }
 
 impl Effort {
-    /// Full optimisation, unless the environment variable `KODO_QUICK` is set.
+    /// Full optimisation, unless the environment variable [`QUICK`] is set.
     #[must_use]
     pub fn from_environment() -> Effort {
-        std::env::var_os("KODO_QUICK").map_or(Effort::Release, |_| Effort::Quick)
-    }
-
-    fn profile(self) -> &'static str {
-        match self {
-            Effort::Quick => "quick",
-            Effort::Release => "image",
-        }
+        std::env::var_os(QUICK).map_or(Effort::Release, |_| Effort::Quick)
     }
 }
 
 /// The compiler's flags. They remap source paths in the program's messages, so that every host
 /// builds the same bytes.
-fn flags(workspace: &Path, effort: Effort) -> OsString {
+fn flags(workspace: &Path) -> OsString {
     let home = std::env::var_os("CARGO_HOME").map(PathBuf::from);
     let home = home.or_else(|| Some(std::env::home_dir()?.join(".cargo")));
     let mut flags = OsString::from(format!("{FLAGS}\x1f{RANDOM}"));
-    // Quick builds need not be reproducible. Without its path, a checkout can move and keep them.
-    let workspace = (effort == Effort::Release).then_some(workspace);
-    for (path, name) in [(home.as_deref(), "cargo"), (workspace, "kodo")] {
+    for (path, name) in [(home.as_deref(), "cargo"), (Some(workspace), "kodo")] {
         if let Some(path) = path {
             // This character separates flags, so paths may contain spaces.
             flags.push("\x1f--remap-path-prefix=");
@@ -136,13 +142,19 @@ fn flags(workspace: &Path, effort: Effort) -> OsString {
 /// The `cargo` that runs this process, with the environment of a call from a shell.
 #[must_use]
 pub fn cargo() -> Command {
-    let mut command = Command::new(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    as_from_a_shell(std::env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+}
+
+/// A program that may run cargo.
+#[must_use]
+pub fn as_from_a_shell(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
     // Cargo sets these variables for each program that it runs, and build scripts watch them (that
     // of ring does). If they were kept, `cargo xtask` and `cargo test` would each recompile
     // everything after the other.
     for (name, _) in std::env::vars_os() {
         let words = name.to_string_lossy();
-        if words.starts_with("CARGO_MANIFEST_") || words.starts_with("CARGO_PKG_") {
+        if ["CARGO_MANIFEST_", "CARGO_PKG_", "OUT_DIR"].iter().any(|it| words.starts_with(it)) {
             command.env_remove(&name);
         }
     }

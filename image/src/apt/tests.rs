@@ -81,6 +81,7 @@ fn fetch(repository: &Repository) -> Result<Vec<String>> {
 }
 
 #[test]
+#[ignore = "needs apt"]
 fn packages_come_from_the_named_suite() {
     let mirror = Mirror::new();
     assert_eq!(fetch(&mirror.trusted(Suite::Trixie, None)).unwrap(), ["library 13", "web 13"]);
@@ -88,6 +89,7 @@ fn packages_come_from_the_named_suite() {
 }
 
 #[test]
+#[ignore = "needs apt"]
 fn unsigned_lists_and_changed_files_are_refused() {
     let mirror = Mirror::new();
     let error = fetch(&mirror.repository(Suite::Trixie, None, "signed-by=/dev/null")).unwrap_err();
@@ -98,6 +100,7 @@ fn unsigned_lists_and_changed_files_are_refused() {
 }
 
 #[test]
+#[ignore = "needs apt"]
 fn lock_keeps_the_versions_and_outdated_lists_the_security_update() {
     let mirror = Mirror::new();
     let first = mirror.trusted(Suite::Trixie, None);
@@ -145,6 +148,7 @@ fn reads_what_the_client_chose() {
 /// A client with two packages in its lists. This host has already downloaded one, and has
 /// installed the other in a version that no source offers.
 #[test]
+#[ignore = "needs apt"]
 fn what_this_host_has_changes_no_answer() {
     let dir = tempfile::tempdir().expect("a directory");
     let at = |name: &str| dir.path().join(name).display().to_string();

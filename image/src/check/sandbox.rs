@@ -136,6 +136,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs user namespaces"]
     fn command_sees_a_node_and_cannot_reach_the_host() {
         if let Err(Failure::Untested(why)) = shell(":") {
             return kodo_tests_skip::skip(&why);

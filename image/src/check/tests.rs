@@ -67,6 +67,7 @@ fn nginx(server: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs apt and user namespaces"]
 fn broken_file_is_refused_with_the_message_and_the_users_line() {
     let unknown = nginx("listen 80;\nhealth_probe on;");
     for (recipe, path, content, message, line) in [
@@ -103,6 +104,7 @@ fn broken_file_is_refused_with_the_message_and_the_users_line() {
 }
 
 #[test]
+#[ignore = "needs apt and user namespaces"]
 fn file_that_passes_its_check_command_and_cannot_start_is_refused() {
     let haproxy = |line| format!("global\n  maxconn 100\n  {line}\nfrontend web\n  bind :80\n");
     let module =
@@ -135,6 +137,7 @@ fn file_that_passes_its_check_command_and_cannot_start_is_refused() {
 }
 
 #[test]
+#[ignore = "needs apt and user namespaces"]
 fn interface_of_a_node_is_untested() {
     let Some(verdict) =
         kept("unbound", "etc/unbound/unbound.conf", "server:\n  interface: eth0\n", false)
@@ -145,6 +148,7 @@ fn interface_of_a_node_is_untested() {
 }
 
 #[test]
+#[ignore = "needs apt and user namespaces"]
 fn host_names_are_untested_and_hide_no_later_error() {
     const PATH: &str = "etc/nginx/nginx.conf";
     let names = "listen 203.0.113.82:80;\nlocation /a { proxy_pass http://a.test; }\nlocation /b { proxy_pass http://b.test:81; }";
@@ -160,6 +164,7 @@ fn host_names_are_untested_and_hide_no_later_error() {
 }
 
 #[test]
+#[ignore = "needs apt and user namespaces"]
 fn generated_file_is_tested_in_each_state() {
     let text = GATEWAY.replace(RESOLVES.0, RESOLVES.1) + SHOP;
     let line = text.lines().position(|line| line.contains("# the shop")).expect("its table") + 1;
@@ -184,6 +189,7 @@ fn generated_file_is_tested_in_each_state() {
 }
 
 #[test]
+#[ignore = "needs apt and user namespaces"]
 fn wrong_rule_for_nft_is_refused_with_its_line() {
     let plan = load(Path::new(""), GATEWAY.to_owned());
     let (tools, _) =

@@ -2,10 +2,11 @@
 
 use kodo_settings::haproxy::{THUMBPRINT, certificate_variables};
 
-use crate::route;
-use crate::site::Site;
+use super::route;
+use super::site::Site;
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn challenges_of_other_clients_reach_the_servers() {
     let rest = format!(
         "{0}[[proxy]]\nname = \"shop\"\nvip = \"public\"\nport = 8443\nacme = [\"shop.test\"]\n{0}{ACME}",
@@ -26,6 +27,7 @@ fn challenges_of_other_clients_reach_the_servers() {
 const ACME: &str = "[acme]\ndirectory = \"https://192.168.0.6/directory\"\n";
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn ordered_certificate_precedes_an_own_one_also_after_a_renaming() {
     let mut site = Site::new();
     site.certificate("shop.test");

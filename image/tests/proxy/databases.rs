@@ -4,7 +4,7 @@ use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
 
-use crate::site::{Site, eventually};
+use super::site::{Site, eventually};
 
 struct Database {
     address: String,
@@ -134,6 +134,7 @@ server = [{{ address = "192.168.0.97:3306" }}, {{ address = "192.168.0.98:3306",
 }
 
 #[test]
+#[ignore = "needs HAProxy and MariaDB"]
 fn writes_of_two_databases_overlap_only_if_connections_are_kept() {
     assert_eq!(turns(""), "aba");
     assert!(turns("failover = \"keep\"").len() > 3);

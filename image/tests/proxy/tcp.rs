@@ -1,7 +1,7 @@
 //! Listeners for TCP, the PROXY protocol, backup servers and verified servers.
 
-use crate::site::{Site, eventually, servers};
-use crate::{has, route};
+use super::site::{Site, eventually, servers};
+use super::{has, route};
 
 /// A further proxy with TLS, as a server of the first one.
 fn inner(name: &str, port: u16, server: &str) -> String {
@@ -12,6 +12,7 @@ fn inner(name: &str, port: u16, server: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn sni_chooses_a_server_that_ends_tls_itself() {
     let mut site = Site::new();
     for name in ["one.test", "two.test"] {
@@ -35,6 +36,7 @@ fn sni_chooses_a_server_that_ends_tls_itself() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn a_server_needs_the_right_authority_and_name() {
     let mut site = Site::new();
     for name in ["one.test", "two.test"] {
@@ -59,6 +61,7 @@ fn a_server_needs_the_right_authority_and_name() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn only_listed_senders_may_use_the_proxy_protocol() {
     let site = Site::with(&format!("accept_proxy = [\"192.168.0.77/32\"]\n{}", route("", "a")));
     let [listed, other] = [77, 78].map(|last| format!("{}{last}", site.net));
@@ -71,6 +74,7 @@ fn only_listed_senders_may_use_the_proxy_protocol() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn backup_servers_are_used_in_their_order() {
     let first = route("probe = { path = \"/health\", interval = \"100ms\" }", "a");
     let site = Site::with(&format!(
@@ -87,6 +91,7 @@ fn backup_servers_are_used_in_their_order() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn keys_for_http_are_refused() {
     let refusal =
         Site::new().generate(&format!("protocol = \"tcp\"\n{}", route("path = \"/a\"", "a")));

@@ -1,16 +1,12 @@
 //! The admin child as operators see it, with a PID 1 that the tests provide.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
-mod common;
-
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::thread;
 use std::time::Instant;
 
-use common::child::{Child, PORT, SECRET, call};
-use common::{eventually, healthy, pair};
+use crate::common::child::{Child, PORT, SECRET, call};
+use crate::common::{eventually, healthy, pair};
 use kodo_admin::{self as admin, AdminConfig, limits};
 use kodo_api::{self as api, FileRefused};
 use kodo_channel::DATAGRAM;

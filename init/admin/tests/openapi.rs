@@ -1,13 +1,9 @@
 //! `docs/openapi.json` describes every route, and no route lets a viewer change anything.
 //! `KODO_BLESS=1` writes the document anew.
 
-#![expect(clippy::unwrap_used, reason = "a failing test")]
-
-mod common;
-
 use std::path::Path;
 
-use common::child::{Child, SECRET, VIEWER};
+use crate::common::child::{Child, SECRET, VIEWER};
 use kodo_api::{self as api, Order};
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};

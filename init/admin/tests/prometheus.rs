@@ -1,7 +1,5 @@
 //! The metrics, alert rules and dashboard, judged by `promtool`.
 
-#![expect(clippy::unwrap_used, reason = "a test that panics has failed")]
-
 use std::collections::BTreeSet;
 use std::process::Command;
 
@@ -48,6 +46,7 @@ fn rules_and_dashboard_use_only_existing_metrics() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn the_dashboards_queries_are_valid() {
     let dashboard: Value = serde_json::from_str(DASHBOARD).unwrap();
     let rule = |panel: &Value| json!({"record": format!("panel{}", panel["id"]), "expr": panel["targets"][0]["expr"]});
@@ -56,6 +55,7 @@ fn the_dashboards_queries_are_valid() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn a_failover_gives_one_alert_for_the_cluster() {
     let series = |name: &str, instance: &str, labels: &str, values: &str| json!({"series": format!("{name}{{job=\"kodo\",instance=\"{instance}\"{labels}}}"), "values": values});
     let absent = r#",reason="node-absent",node="a",severity="warning""#;
@@ -81,6 +81,7 @@ fn a_failover_gives_one_alert_for_the_cluster() {
 }
 
 #[test]
+#[ignore = "needs promtool"]
 fn every_kind_of_problem_fires_with_its_own_severity() {
     let tests = kodo_api::Reason::ALL.iter().map(|reason| {
         let labels = format!("{{reason={},severity={}}}", json!(reason), json!(reason.severity()));

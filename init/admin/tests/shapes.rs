@@ -1,11 +1,6 @@
 //! The JSON that operators' programs rely on, and the datagrams to PID 1.
 
-#![recursion_limit = "256"]
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
-mod common;
-
-use common::healthy;
+use crate::common::healthy;
 use kodo_api::{self as api, DrillKind, HaltKind, Order};
 use kodo_channel::{DATAGRAM, Malformed, TooLarge};
 use kodo_engine::placement::{Nodes, State};

@@ -1,12 +1,8 @@
 //! The three TLS modes, as curl sees them.
 
-#![expect(clippy::unwrap_used, reason = "a failing test")]
-
-mod common;
-
 use std::process::Command;
 
-use common::child::{self, Child, PORT, SECRET};
+use crate::common::child::{self, Child, PORT, SECRET};
 use kodo_config::cluster::Secret;
 use kodo_config::cluster::TlsMode;
 use kodo_engine::NodeSet;
@@ -45,6 +41,7 @@ fn statuses(mode: TlsMode) -> [String; 3] {
 }
 
 #[test]
+#[ignore = "needs curl"]
 fn each_mode_accepts_its_own_connections_on_one_port() {
     // The route between nodes is reached in every mode, and refuses an operator's token.
     assert_eq!(statuses(TlsMode::Off), ["200", "000", "401"]);

@@ -79,7 +79,7 @@ fn run_in_namespace() {
     let output = Command::new("unshare")
         .args(["--net", "sh", "-c", "ip link set lo up && exec \"$@\"", "sh"])
         .arg(std::env::current_exe().unwrap())
-        .args(["--exact", std::thread::current().name().unwrap()])
+        .args(["--ignored", "--exact", std::thread::current().name().unwrap()])
         .env(INSIDE, "")
         .output()
         .unwrap();
@@ -112,6 +112,7 @@ fn receive(socket: &UdpSocket) -> (Vec<u8>, std::net::SocketAddr) {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn curl_fetches_files_by_tftp() {
     let Some(server) = Server::start() else { return };
     let url = format!("tftp://{SERVER}/initrd");
@@ -129,6 +130,7 @@ fn curl_fetches_files_by_tftp() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_size_probe_is_followed_by_a_windowed_transfer_from_the_same_port() {
     let Some(server) = Server::start() else { return };
     let client = socket(CLIENT, 0);
@@ -170,6 +172,7 @@ fn a_size_probe_is_followed_by_a_windowed_transfer_from_the_same_port() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_second_network_of_the_host_gets_no_files() {
     let Some(server) = Server::start() else { return };
     let url = format!("http://{SERVER}/initrd");
@@ -182,6 +185,7 @@ fn a_second_network_of_the_host_gets_no_files() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_relay_is_answered() {
     let Some(_server) = Server::start() else { return };
     let relay = socket("127.0.1.1", 67);

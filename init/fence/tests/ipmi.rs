@@ -7,6 +7,7 @@ use kodo_fence::{Bmc as _, Device, Error, Power, Secret};
 use super::simulator::{Machine, Simulator};
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_machine_is_switched_off_and_on() {
     let simulator = Simulator::start(Machine::Obeys);
     let device = simulator.device();
@@ -19,6 +20,7 @@ fn a_machine_is_switched_off_and_on() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_slow_machine_counts_as_off_when_it_is() {
     let simulator = Simulator::start(Machine::IsSlow);
     let patient = simulator.device();
@@ -30,6 +32,7 @@ fn a_slow_machine_counts_as_off_when_it_is() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_wrong_login_switches_nothing() {
     let simulator = Simulator::start(Machine::Obeys);
     let device = simulator.device();
@@ -42,6 +45,7 @@ fn a_wrong_login_switches_nothing() {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn a_controller_without_power_is_silent() {
     let simulator = Simulator::start(Machine::Obeys);
     let mut device = simulator.device();

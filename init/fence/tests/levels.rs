@@ -21,6 +21,7 @@ fn carry_out(devices: &[Device], order: Order) -> (bool, Vec<Tried>) {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn two_power_supplies_are_both_off_before_either_is_on() {
     let supplies = [Simulator::start(Machine::IsSlow), Simulator::start(Machine::Obeys)];
     let devices = supplies.each_ref().map(Simulator::device);

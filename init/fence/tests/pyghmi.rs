@@ -84,6 +84,7 @@ fn slow_relay(bmc: SocketAddr) -> SocketAddr {
 }
 
 #[test]
+#[ignore = "needs pyghmi"]
 fn a_machine_is_powered_off_and_on() {
     let (_process, device) = start("");
     assert_eq!((device.status(), device.permission()), (Ok(Power::On), Permission::Granted));
@@ -94,12 +95,14 @@ fn a_machine_is_powered_off_and_on() {
 }
 
 #[test]
+#[ignore = "needs pyghmi"]
 fn a_slow_login_succeeds() {
     let (_process, device) = start("");
     assert_eq!(Device { address: slow_relay(device.address), ..device }.off(), Ok(()));
 }
 
 #[test]
+#[ignore = "needs pyghmi"]
 fn a_bmc_key_is_not_reported_as_a_wrong_password() {
     let (_process, device) = start("a key of the BMC");
     assert_eq!(device.status(), Err(Error::BmcKey));

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::net::{Ipv4Addr, TcpListener};
-use std::path::PathBuf;
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
@@ -10,25 +9,20 @@ use kodo_fence::{Bmc as _, Device, Permission, Power, Protocol, Secret};
 
 use super::pyghmi::Process;
 
-/// Where `cargo xtask test` installs the emulator.
-fn emulator() -> Option<PathBuf> {
-    let variable =
-        |name| std::env::var_os(name).filter(|value| !value.is_empty()).map(PathBuf::from);
-    let cache = variable("XDG_CACHE_HOME").or_else(|| Some(variable("HOME")?.join(".cache")))?;
-    Some(cache.join("kodo/sushy-tools/bin/sushy-emulator")).filter(|path| path.exists())
-}
+const EMULATOR: &str = "sushy-emulator";
 
 #[test]
+#[ignore = "needs sushy-tools"]
 fn a_machine_is_powered_on_and_off() {
-    let Some(emulator) = emulator() else {
+    if Command::new(EMULATOR).arg("--help").output().is_err() {
         return kodo_tests_skip::skip("sushy-tools is not installed");
-    };
+    }
     let home = tempfile::tempdir().unwrap();
     let made = rcgen::generate_simple_self_signed(["bmc".to_owned()]).unwrap();
     fs::write(home.path().join("certificate"), made.cert.pem()).unwrap();
     fs::write(home.path().join("key"), made.signing_key.serialize_pem()).unwrap();
     let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap().local_addr().unwrap();
-    let process = Command::new(emulator)
+    let process = Command::new(EMULATOR)
         .args(["--fake", "--interface", "127.0.0.1", "--port", &address.port().to_string()])
         .args(["--ssl-certificate", "certificate", "--ssl-key", "key"])
         // It keeps its machines' state in the temporary directory.

@@ -46,6 +46,7 @@ fn ask(site: &Site, port: u16, command: &str, rest: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs servers for SNMP, syslog and mail"]
 fn every_version_walks_the_objects() {
     let Some(site) = site() else { return };
     let (node, port) = agent(&site);
@@ -92,6 +93,7 @@ fn every_version_walks_the_objects() {
 }
 
 #[test]
+#[ignore = "needs servers for SNMP, syslog and mail"]
 fn agent_refuses_wrong_credentials_weaker_levels_and_writes() {
     let Some(site) = site() else { return };
     let (_node, port) = agent(&site);
@@ -111,6 +113,7 @@ fn agent_refuses_wrong_credentials_weaker_levels_and_writes() {
 }
 
 #[test]
+#[ignore = "needs servers for SNMP, syslog and mail"]
 fn mrtg_configures_itself_and_reads_the_counters() {
     let Some(site) = site() else { return };
     let (_node, port) = agent(&site);
@@ -129,6 +132,7 @@ fn mrtg_configures_itself_and_reads_the_counters() {
 }
 
 #[test]
+#[ignore = "needs servers for SNMP, syslog and mail"]
 fn every_version_gets_one_notification_and_heartbeats_traps() {
     let Some(site) = site() else { return };
     secrets(&site);
@@ -179,6 +183,7 @@ fn every_version_gets_one_notification_and_heartbeats_traps() {
 }
 
 #[test]
+#[ignore = "needs servers for SNMP, syslog and mail"]
 fn v3_trap_has_a_fixed_engine_id_and_a_growing_boot_counter() {
     let Some(site) = site() else { return };
     secrets(&site);
@@ -234,6 +239,7 @@ const BASE_MODULES: [(&str, &str); 3] = [
 ];
 
 #[test]
+#[ignore = "needs servers for SNMP, syslog and mail"]
 fn mib_is_valid_and_lists_the_objects_of_the_agent() {
     let Some(site) = site().filter(|_| has("/usr/bin/smilint", "smitools")) else { return };
     for (name, body) in BASE_MODULES {

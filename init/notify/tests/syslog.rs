@@ -17,6 +17,7 @@ fn table(port: u16, transport: &str) -> String {
 const TRANSPORTS: [&str; 3] = ["udp", "tcp", "tls"];
 
 #[test]
+#[ignore = "needs servers for SNMP, syslog and mail"]
 fn each_transport_carries_events_and_output() {
     let Some(site) = site() else { return };
     let servers = TRANSPORTS.map(|transport| site.rsyslog(site.free_port(), transport));
@@ -51,6 +52,7 @@ fn each_transport_carries_events_and_output() {
 }
 
 #[test]
+#[ignore = "needs servers for SNMP, syslog and mail"]
 fn events_wait_for_a_server_that_is_down() {
     let Some(site) = site() else { return };
     let ports = TRANSPORTS.map(|transport| (site.free_port(), transport));

@@ -1,16 +1,12 @@
 //! The probe child against services that are well, refuse, hang, or answer nonsense.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
-mod common;
-
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixDatagram;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use common::pair;
+use crate::common::pair;
 use kodo_channel::DATAGRAM;
 use kodo_node::io::{ProbeError, ServiceId, Token};
 use kodo_probe as probe;

@@ -1,9 +1,5 @@
 //! The probe child against services that speak TLS, and against some that only should.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
-mod common;
-
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
 use std::os::unix::net::UnixDatagram;
@@ -11,7 +7,7 @@ use std::sync::Arc;
 use std::thread;
 use std::time::{Duration, SystemTime};
 
-use common::pair;
+use crate::common::pair;
 use kodo_channel::DATAGRAM;
 use kodo_node::io::{ProbeError, ServiceId, Token};
 use kodo_probe as probe;

@@ -1,8 +1,6 @@
 //! Random operations against a model that keeps the books: whatever is done to the
 //! supervisor, in whatever order, its promises hold.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
 use kodo_resource::Now;
 use kodo_resource::service::{
     Action, ActionKind, Config, Event, ProbeConfig, Probed, ServiceConfig, ServiceIndex, State,

@@ -1,8 +1,6 @@
 //! The lives of one service, told step by step: what is done to the supervisor on the
 //! left, and everything it answers on the right.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
 use kodo_resource::Now;
 use kodo_resource::service::Action::{Kill, Probe, Spawn, Terminate};
 use kodo_resource::service::ActionKind as Did;

@@ -129,6 +129,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs direct I/O"]
     fn pages_are_written_and_read_apart() {
         let path = std::env::temp_dir().join(format!("kodo-disk-{}", std::process::id()));
         std::fs::write(&path, [7; 2 * PAGE]).unwrap();

@@ -166,6 +166,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn only_what_is_for_pid_1_wakes_it() {
         if !kodo_tests_skip::require_root() {
             return;
@@ -230,6 +231,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn a_priority_tag_hides_no_heartbeat() {
         if !kodo_tests_skip::require_root() {
             return;
@@ -243,6 +245,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn an_arp_flood_displaces_no_heartbeat() {
         if !kodo_tests_skip::require_root() {
             return;
@@ -253,6 +256,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn a_socket_is_bound_to_its_nic() {
         if !kodo_tests_skip::require_root() {
             return;

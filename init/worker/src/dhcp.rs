@@ -191,6 +191,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs root"]
     fn lease_lasts_until_its_end_while_no_server_answers() {
         if !kodo_tests_skip::require_root() {
             return;

@@ -1,14 +1,12 @@
 //! Addresses that come and go while their group runs: by a new cluster file, or by a conflict.
 
-mod pair;
-
 use std::time::Duration;
 
+use crate::pair::{CLUSTER, World, strangers_claim};
 use kodo_config::Cluster;
 use kodo_engine::surface::Command;
 use kodo_node::io::{Action, Input, Port, Selection, Token, VipIndex};
 use kodo_node::status::GroupState;
-use pair::{CLUSTER, World};
 
 const ONE: &str = "\"192.168.0.33/24\"";
 const THREE: &str = "\"192.168.0.33-192.168.0.35/24\"";
@@ -58,12 +56,10 @@ impl Pair {
 
     /// A host outside the cluster claims an address for a while.
     fn conflict(&mut self, last: u8, time: Duration) {
-        let (mac, address) = ([2, 0, 0, 0, 0, 9], [192, 168, 0, last]);
-        let frame =
-            [&[0xff; 6][..], &mac, &[8, 6, 0, 1, 8, 0, 6, 4, 0, 2], &mac, &address, &mac, &address];
+        let frame = strangers_claim(last);
         let end = self.world.now + time;
         while self.world.now < end {
-            (0..2).for_each(|n| self.world.give(n, Input::Packet(Port(0), &frame.concat())));
+            (0..2).for_each(|n| self.world.give(n, Input::Packet(Port(0), &frame)));
             self.world.run(Duration::from_millis(10));
         }
     }
@@ -138,4 +134,19 @@ fn a_slow_answer_during_the_start_of_services_keeps_the_vip_unbound() {
     assert!(!binds(&pair), "{:?}", pair.world.acts);
     pair.world.run(2 * SETTLE);
     assert!(binds(&pair), "the host has gone");
+}
+
+/// The stranger answers only when it is asked, so the standby must search again before it binds.
+#[test]
+fn stranger_that_appears_amid_a_takeover_keeps_its_address() {
+    let mut world = Pair::new(CLUSTER).world;
+    world.nodes[0] = None;
+    world.run(Duration::from_millis(300));
+    world.has_stranger = true;
+    world.claims.clear();
+    world.run(Duration::from_secs(10));
+    assert_eq!(world.claims, [], "it answered beside the stranger");
+    world.has_stranger = false;
+    world.run(Duration::from_secs(15));
+    assert!(world.claims.contains(&(1, true)), "it does not serve after the stranger has left");
 }

@@ -1,16 +1,14 @@
 //! A node leaves: for a halt, and for the guarded reboot of a rolling upgrade.
 
-mod pair;
-
 use std::time::Duration;
 
+use crate::pair::World;
 use kodo_engine::surface::Command;
 use kodo_engine::{GroupId, NodeId};
 use kodo_node::Node;
 use kodo_node::io::{Exit, Input, Passage, Port, ServiceId};
 use kodo_node::limits::LAST_REQUESTS;
 use kodo_node::status::{GroupState, NodeRole};
-use pair::World;
 
 const SECOND: Duration = Duration::from_secs(1);
 

@@ -1,12 +1,10 @@
 //! A node that boots does not serve while the applied files of its services are being loaded.
 
-mod pair;
-
 use std::time::Duration;
 
+use crate::pair::World;
 use kodo_node::io::Input;
 use kodo_node::status::NodeRole;
-use pair::World;
 
 /// Longer than `linkwait` and `initdead` together.
 const LONG: Duration = Duration::from_secs(300);

@@ -2,17 +2,15 @@
 //! operator's orderes that go to disk, noise, the death of one and its return, and not one call of
 //! `handle`, `poll` or `poll_deadline` asks for memory.
 
-mod pair;
-
 use std::time::Duration;
 
+use crate::pair::{CLUSTER, World};
 use kodo_config::Cluster;
 use kodo_engine::surface::Command;
 use kodo_engine::{GroupId, NodeId};
 use kodo_node::io::{Input, Line, Port, Request, Token};
 use kodo_node::status::NodeRole;
 use kodo_sys::counting::Counting;
-use pair::{CLUSTER, World};
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting::new();

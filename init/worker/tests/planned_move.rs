@@ -1,15 +1,13 @@
 //! A planned move, as the gates and the services of both nodes see it.
 
-mod pair;
-
 use std::time::Duration;
 
+use crate::pair::World;
 use kodo_engine::surface::Command;
 use kodo_engine::{GroupId, NodeId};
 use kodo_node::io::Passage;
 use kodo_node::limits::LAST_REQUESTS;
 use kodo_node::status::NodeRole;
-use pair::World;
 
 #[test]
 fn the_old_node_answers_until_the_new_one_does() {

@@ -1,14 +1,12 @@
 //! A watchdog that cannot be fed, a slow driver, and the notice of a reset.
 
-mod pair;
-
 use std::time::Duration;
 
+use crate::pair::World;
 use kodo_engine::surface::Fatal;
 use kodo_node::ResetCause;
 use kodo_node::io::Input;
 use kodo_node::status::NodeRole;
-use pair::World;
 
 const SECOND: Duration = Duration::from_secs(1);
 

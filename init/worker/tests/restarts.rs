@@ -1,15 +1,12 @@
 //! Restarts for another version, and trials, on a pair.
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-
-mod pair;
 
 use std::time::Duration;
 
+use crate::pair::World;
 use kodo_engine::surface::Command;
 use kodo_engine::{GroupId, NodeId};
 use kodo_node::io::{Action, Exit, Input, ServiceId};
 use kodo_node::{Node, Tried, Untried};
-use pair::World;
 
 const WEB: ServiceId = ServiceId(0);
 const LONG: Duration = Duration::from_secs(30);

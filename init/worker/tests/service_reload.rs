@@ -1,12 +1,10 @@
 //! `kodo reload GROUP` on a pair.
 
-mod pair;
-
 use std::time::Duration;
 
+use crate::pair::World;
 use kodo_engine::GroupId;
 use kodo_node::io::Request;
-use pair::World;
 
 #[test]
 fn reload_of_a_group_reaches_every_instance_of_its_hot_standby_service() {

@@ -13,7 +13,7 @@ use kodo_image::progress::Silent;
 use kodo_image::{plan, root};
 use rcgen::{CertificateParams, KeyPair};
 
-use crate::image::{PAIR, text, workspace};
+use crate::image::{Cluster, PAIR, text, workspace};
 
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
@@ -30,6 +30,13 @@ pub fn pair_with(dir: &Path, service: &str) -> PathBuf {
         false => text,
     };
     std::fs::write(&file, text).expect("a cluster file");
+    file
+}
+
+/// Writes a cluster's file to a directory.
+pub fn file_of(dir: &Path, cluster: Cluster) -> PathBuf {
+    let file = dir.join("cluster.toml");
+    std::fs::write(&file, text(cluster)).expect("a cluster file");
     file
 }
 

@@ -15,7 +15,6 @@ use kodo_image::kernel::Source;
 use kodo_image::program::Programs;
 use kodo_image::progress::Silent;
 use kodo_image::{Request, build, plan};
-use kodo_program::COMMAND_PROGRAM;
 use kodo_qemu::WitnessProgram;
 
 /// Replacements in a cluster file, as `(old, new)` pairs.
@@ -73,9 +72,6 @@ pub const GATEWAY: Cluster = Cluster::of("gateway.toml", None).serving(&[]);
 pub const DIRECTORS: Cluster = Cluster::of("directors.toml", None);
 /// A pair with a reverse proxy in front of its own web servers.
 pub const PROXY: Cluster = Cluster::of("proxy.toml", None);
-
-/// Two services with a preferred node each, which stand by for each other.
-pub const MUTUAL: Cluster = Cluster::of("mutual.toml", None).serving(&[80, 81]);
 
 /// The import of a Heartbeat 1 pair, with the settings that its files lack.
 pub const FROM_HEARTBEAT: Cluster = Cluster {
@@ -322,13 +318,13 @@ pub(crate) fn cluster_file(cluster: Cluster) -> PathBuf {
     boot_json(cluster).with_file_name("cluster.toml")
 }
 
-/// The real `kodo` command. Without [`COMMAND_PROGRAM`] it is built on first use.
+/// The real `kodo` command. Cargo builds it on first use, unless it is up to date.
 pub fn command() -> PathBuf {
     static BUILT: LazyLock<PathBuf> = LazyLock::new(|| {
         let program = programs().command(&mut Silent);
         program.unwrap_or_else(|error| panic!("{error}"))
     });
-    std::env::var_os(COMMAND_PROGRAM).map_or_else(|| BUILT.clone(), PathBuf::from)
+    BUILT.clone()
 }
 
 /// The cluster's witness: the real program, with the cluster's own file.

@@ -31,19 +31,13 @@ pub mod sites;
 mod story;
 pub mod traffic;
 
-pub use http::{exchange, get};
+pub use http::{exchange, get, send};
 pub use image::{
     BONDED, BOOKWORM, Cluster, DATABASE, DIRECTORS, DJANGO, FROM_CIB, FROM_GATEWAY, FROM_HEARTBEAT,
-    GATEWAY, MARIADB, MUTUAL, PAIR, POSTGRESQL, PROMOTABLE, PROXY, THREE, VOTER, Variant, WITNESS,
+    GATEWAY, MARIADB, PAIR, POSTGRESQL, PROMOTABLE, PROXY, THREE, VOTER, Variant, WITNESS,
     WORDPRESS, alone, boot_json, broken_disk, certificate, command, disk,
 };
 pub use operator::{Desk, Told};
-pub use released::{has_commit, released, released_command};
+pub use released::{previous_command, previous_image};
 pub use simulated::Way;
 pub use story::{GROUP, Story, TOKEN, TWIN, named, read};
-
-/// A program from PyPI, which `cargo xtask test` has installed in kodo's cache.
-pub fn python_program(name: &str) -> std::path::PathBuf {
-    let home = kodo_image::cache::Cache::user().ok().and_then(|cache| cache.get(name));
-    home.expect("`cargo xtask test lab-long` installs it").join("bin").join(name)
-}

@@ -11,7 +11,7 @@
 //! both sides reach), any of the possible outcomes is right ([`Story::simulate_one_of`]).
 //!
 //! Two cases are not compared. A cold cluster has no earlier state from which to simulate. This
-//! concerns every scenario until it has settled, and all of `slow_link` and `duplicate_address`.
+//! concerns every scenario until it has settled, and all of `duplicate_address`.
 //! The other case is `plain.rs`, which does not use the lab.
 
 use std::path::PathBuf;

@@ -18,7 +18,7 @@ use crate::simulated::Chapter;
 /// The only group of the examples.
 pub const GROUP: &str = "www";
 
-/// The name of the third machine in [`Story::with_twin`].
+/// The name of the third machine in [`Story::twinned`].
 pub const TWIN: &str = "twin";
 
 /// The operator's token of the examples, which is public.
@@ -140,17 +140,6 @@ impl Story {
         (story, last)
     }
 
-    /// A settled pair, and a third machine on its LAN, `twin`, which has the first node's identity
-    /// and is off.
-    pub fn with_twin() -> Story {
-        let story = Story::with(PAIR, Story::twinned(PAIR, "node1"), Options::default());
-        for node in story.nodes() {
-            story.lab.power_on(&node).expect("power");
-        }
-        story.settled();
-        story
-    }
-
     /// A cluster's machines, and `twin` on its LAN, which has this node's identity.
     pub fn twinned(cluster: Cluster, node: &str) -> Boot {
         let mut boot = read(cluster);
@@ -167,6 +156,8 @@ impl Story {
     }
 
     fn with(cluster: Cluster, boot: Boot, mut options: Options) -> Story {
+        // No compiler may run beside the machines.
+        crate::command();
         // Scenarios assert on time: leases, and how long a client waits. Emulated machines miss
         // those limits if other programs of the host take their processors. The lab's threads and
         // QEMU inherit this priority. Only root may raise it.

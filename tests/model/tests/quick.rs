@@ -5,10 +5,22 @@ use kodo_tests_model::{narrate, quick, search, shrink};
 
 /// These take minutes. They are left to `cargo xtask model`.
 const LARGEST: [&str; 2] = ["pair-ping", "three-quorum-torn"];
+const SMALLEST: [&str; 5] =
+    ["pair-accept-boot", "pair-accept", "pair-volume", "pair-fence", "pair-move"];
 
 #[test]
-fn the_models_hold() {
-    for mut setting in quick().into_iter().filter(|setting| !LARGEST.contains(&setting.name)) {
+fn small_models_hold() {
+    hold(|name| SMALLEST.contains(&name));
+}
+
+#[test]
+#[ignore = "computes for minutes"]
+fn larger_models_hold() {
+    hold(|name| !SMALLEST.contains(&name) && !LARGEST.contains(&name));
+}
+
+fn hold(is_chosen: fn(&str) -> bool) {
+    for mut setting in quick().into_iter().filter(|setting| is_chosen(setting.name)) {
         // The same goes for its second fault.
         if setting.name == "pair-accept" {
             setting.budget.faults = 1;
@@ -25,6 +37,7 @@ fn the_models_hold() {
 }
 
 #[test]
+#[ignore = "computes for minutes"]
 fn resizing_holds_for_200_seeds_with_three_faults() {
     for mut setting in kodo_tests_model::deep()
         .into_iter()

@@ -5,6 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 #[test]
+#[ignore = "needs Git"]
 fn every_canary_can_be_sent() {
     let home = Path::new(env!("CARGO_MANIFEST_DIR"));
     let root = home.join("../..");

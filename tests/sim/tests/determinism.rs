@@ -17,6 +17,7 @@ fn hash(jobs: usize) -> u64 {
 }
 
 #[test]
+#[ignore = "computes for minutes"]
 fn threads_change_nothing() {
     assert_eq!(hash(1), hash(3));
 }

@@ -159,7 +159,13 @@ scenarios! {
     udp_path "udp-path" 8,
     two_lans "two-lans" 8,
     many_groups "many-groups" 1,
-    random "random" 2000,
+    random "random" 200,
+}
+
+#[test]
+#[ignore = "computes for minutes"]
+fn random_with_2000_seeds() {
+    check("random", 2000);
 }
 
 #[track_caller]

@@ -1,30 +1,33 @@
 //! Reports tests that cannot run on this host.
 //!
-//! Rust's test harness cannot skip a test at run time: a test that returns early has passed. Such
-//! a test calls [`skip`] first, and `cargo xtask test` lists it as skipped.
+//! A test that needs more than Rust and a C compiler has `#[ignore = "needs ..."]`. Rust's test
+//! harness cannot skip it at run time, if the host still lacks something. It then calls [`skip`],
+//! and `cargo xtask test` lists it as skipped. Under plain `cargo test` it fails.
 
 use std::io::Write as _;
 
-/// The environment variable that names the file of skipped tests. Each line has a test's name, a
-/// tab, and the reason.
+/// The environment variable that names the file of skipped tests. Each line has the file name of a
+/// test program, a test's name, and the reason, with tabs between them.
 pub const REPORT: &str = "KODO_SKIPPED";
 
 /// Reports the calling test as skipped. Call it on the test's own thread, which has its name.
 ///
 /// # Panics
-/// If the report cannot be written, because the test would count as passed.
+/// If there is no report to write to, because the test would count as passed.
 pub fn skip(reason: &str) {
+    let Some(report) = std::env::var_os(REPORT) else {
+        panic!("this test cannot run here: {reason}; try `cargo xtask test` with its name");
+    };
     let thread = std::thread::current();
-    let line = format!("{}\t{}\n", thread.name().unwrap_or("unnamed"), reason.replace('\n', " "));
-    match std::env::var_os(REPORT) {
-        Some(path) => std::fs::File::options()
-            .append(true)
-            .open(path)
-            .and_then(|mut file| file.write_all(line.as_bytes())),
-        // The harness captures `eprintln!` of a test that passes, but not this.
-        None => std::io::stderr().write_all(format!("skipped: {line}").as_bytes()),
-    }
-    .expect("the report of skipped tests is writable");
+    let test = thread.name().unwrap_or("unnamed");
+    let program = std::env::current_exe().expect("this program");
+    let program = program.file_name().unwrap_or_default().display();
+    let line = format!("{program}\t{test}\t{}\n", reason.replace('\n', " "));
+    std::fs::File::options()
+        .append(true)
+        .open(report)
+        .and_then(|mut file| file.write_all(line.as_bytes()))
+        .expect("the report of skipped tests is writable");
 }
 
 /// Runs a part of a test in a thread of its own, for example in another network namespace. The

@@ -1,16 +1,18 @@
 //! `cargo xtask bench`: runs the benchmarks, and prints each as a table and saves it as JSON.
 
 use std::num::NonZeroUsize;
+use std::os::unix::process::CommandExt as _;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::builder::PossibleValuesParser;
-use kodo_host_tools::{Need, Steps, Tools};
+use kodo_host_tools::{Host, Need, Steps, Tools};
+use kodo_image::program::Programs;
 use kodo_image::progress::Progress;
 use kodo_program::cargo;
 use kodo_tests_bench::{self as bench, Comparison, Plan, Report, Watch};
 
-use crate::{Result, prepare, target, workspace};
+use crate::{Common, Result, target, workspace};
 
 /// Measure the booted image or parts of it. Figures are not tests
 #[derive(clap::Args)]
@@ -147,9 +149,21 @@ enum What {
     Engine,
 }
 
-pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
-    let machines = [Need::StaticLinker, Need::Qemu, Need::KernelTools];
-    let needs = match args.what {
+/// Builds the example's image. Later builds of variants then find fresh package lists and an unpacked
+/// kernel, and no compiler runs beside machines.
+fn prepare(common: Common, needs: &[Need]) -> Result {
+    let out = workspace().join("target/lab/example");
+    let host = Host::new(!common.no_install);
+    host.require(needs)?;
+    let tools = Tools { host, programs: Programs::checkout(workspace()), lab: out.clone() };
+    let example = workspace().join("image/examples/web.toml");
+    kodo_host_tools::image::build(&example, None, &out, &tools, |_| {})?;
+    kodo_tests_lab::command();
+    Ok(())
+}
+
+pub(crate) fn run(args: &Args, common: Common) -> Result {
+    let needs: &[Need] = match args.what {
         What::Takeover { .. }
         | What::Balancer { .. }
         | What::Cost { .. }
@@ -157,23 +171,18 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
         | What::Modes { .. }
         | What::Peers { .. }
         | What::Quiet { .. }
-        | What::Volumes { .. } => &machines[..2],
-        What::Application { .. } | What::Transfer => &[
-            Need::StaticLinker,
-            Need::Qemu,
-            Need::Mmdebstrap,
-            Need::Mkfs,
-            Need::SqlClients,
-            Need::Grub,
-            Need::Sbsign,
-        ],
-        What::Kernels { .. } => &machines[..],
+        | What::Volumes { .. } => &[Need::Qemu],
+        What::Application { .. } | What::Transfer => &[Need::Qemu, Need::Grub, Need::Sbsign],
+        What::Kernels { .. } => &[Need::Qemu, Need::KernelTools],
         What::Gate { .. } | What::Placement { .. } | What::Engine => &[],
     };
     if !needs.is_empty() {
-        tools.host.require(needs)?;
-        prepare(tools)?;
-        kodo_tests_lab::command();
+        prepare(common, needs)?;
+    }
+    let needs_tools = matches!(args.what, What::Application { .. } | What::Transfer);
+    if needs_tools && std::env::var_os("KODO_TOOLS").is_none() {
+        let mut again = common.with_tools("bench", std::env::current_exe()?);
+        return Err(again.args(std::env::args_os().skip(1)).exec().into());
     }
     let mut steps = Steps::new();
     let progress = |what: &str| steps.note(what);
@@ -204,7 +213,7 @@ pub(crate) fn run(args: &Args, tools: &Tools) -> Result {
         What::Cost { no_proxy, ref pairs, ref sides } => {
             let mut pairs = pairs.clone();
             pairs.retain(|pair| !no_proxy || pair != "proxy");
-            show("cost", &bench::cost(&pairs, sides, &target().join("node"), progress)?)
+            show("cost", &bench::cost(&pairs, sides, &target(), progress)?)
         }
         What::Application { times, ref sides } => {
             show("application", &bench::application(times, sides, &target(), progress)?)

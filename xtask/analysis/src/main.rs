@@ -1,4 +1,4 @@
-//! `cargo xtask bench`. `cargo xtask` compiles and runs this program for it.
+//! The commands of `cargo xtask` that link the product. It compiles and runs this program for them.
 
 mod bench;
 
@@ -6,7 +6,7 @@ use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
 use kodo_host_tools::Result;
-use xtask::{Common, finish, prepare, target, workspace};
+use xtask::{Common, finish, target, workspace};
 
 #[derive(Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
@@ -20,11 +20,17 @@ struct Cli {
 #[derive(Subcommand)]
 enum Command {
     Bench(bench::Args),
+    /// Print the bill of materials of a release, for `cargo xtask dist`
+    Sbom,
 }
 
 fn main() -> ExitCode {
     let cli = Cli::parse();
-    finish(match cli.command {
-        Command::Bench(args) => bench::run(&args, &cli.common.tools()),
-    })
+    match cli.command {
+        Command::Bench(args) => finish(bench::run(&args, cli.common)),
+        Command::Sbom => {
+            println!("{:#}", kodo_image::sbom::of_release());
+            ExitCode::SUCCESS
+        }
+    }
 }

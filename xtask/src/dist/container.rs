@@ -6,7 +6,7 @@ use std::process::Command;
 use serde_json::{Value, json};
 
 use super::{VERSION, emptied, output};
-use crate::Result;
+use crate::{Common, Result};
 
 const PACKAGES: &str =
     "ca-certificates,debian-archive-keyring,grub-common,openssl,ovmf,qemu-system-x86,sbsigntool";
@@ -19,10 +19,10 @@ const CONFIGURATION: [&str; 5] = [
     "--config.env=XDG_CACHE_HOME=/cluster/.cache",
 ];
 
-pub(super) fn build(package: &Path, archive: &Path) -> Result {
+pub(super) fn build(common: Common, package: &Path, archive: &Path) -> Result {
     let scratch = emptied("container")?;
     let run = |program: &str, arguments: &[&str]| {
-        output(Command::new(program).args(arguments).current_dir(&scratch))
+        output(common.with_tools("release", program).args(arguments).current_dir(&scratch))
     };
     std::fs::copy(package, scratch.join("kodo.deb"))?;
     let include = format!("--include={PACKAGES}");

@@ -4,8 +4,6 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use kodo_image::cache::Cache;
-
 use super::{VERSION, copy_manual, emptied, git, output};
 use crate::Result;
 
@@ -42,8 +40,8 @@ fn mdbook() -> Result<PathBuf> {
     if Command::new("mdbook").arg("--version").output().is_ok() {
         return Ok("mdbook".into());
     }
-    let cache = Cache::user()?;
-    let home = cache.put(&format!("mdbook-{MDBOOK}"), cache.scratch()?.path())?;
+    let home = xtask::cache()?.join(format!("mdbook-{MDBOOK}"));
+    fs::create_dir_all(&home)?;
     let program = home.join("bin/mdbook");
     if !program.exists() {
         let install = [

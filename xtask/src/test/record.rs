@@ -25,8 +25,8 @@ pub(super) fn sources(root: &Path) -> Result<u64> {
 }
 
 /// A file with one name a line. The default one remembers nothing.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Record(Option<PathBuf>);
+#[derive(Debug, Default)]
+pub(super) struct Record(Option<PathBuf>);
 
 impl Record {
     pub(super) fn of(directory: &Path, sources: u64) -> Result<Record> {
@@ -38,7 +38,7 @@ impl Record {
         self.0.iter().flat_map(fs::read_to_string).any(|text| text.lines().any(|line| line == name))
     }
 
-    pub(crate) fn add(&self, name: &str) -> std::io::Result<()> {
+    pub(super) fn add(&self, name: &str) -> std::io::Result<()> {
         self.0.iter().try_for_each(|path| {
             File::options()
                 .create(true)
@@ -54,6 +54,7 @@ mod tests {
     use super::*;
 
     #[test]
+    #[ignore = "needs Git"]
     fn a_pass_counts_only_for_the_same_sources() {
         let home = tempfile::tempdir().unwrap();
         let root = home.path();

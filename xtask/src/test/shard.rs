@@ -10,10 +10,6 @@ pub(super) struct Shard {
 }
 
 impl Shard {
-    pub(super) fn is_whole(self) -> bool {
-        self.count == 1
-    }
-
     /// Keeps this shard's items. All hosts must pass the same list.
     pub(super) fn select<T>(self, items: Vec<T>) -> Vec<T> {
         items.into_iter().skip(self.index).step_by(self.count).collect()

@@ -131,6 +131,7 @@ proptest! {
     #![proptest_config(ProptestConfig { cases: 24, failure_persistence: None, ..ProptestConfig::default() })]
 
     #[test]
+    #[ignore = "computes for minutes"]
     fn ways_to_type_a_file_make_no_difference(ways in vec(0..8_u8, 1..40), first in 0..4_usize) {
         for case in ours() {
             let files = sources(&case);

@@ -82,6 +82,7 @@ fn real_configurations_give_a_sound_cluster_file() {
 /// Parsers are total: a file that is truncated anywhere, or has any byte changed, gives a valid
 /// cluster file or an error.
 #[test]
+#[ignore = "computes for minutes"]
 fn damaged_files_give_a_result_or_a_reason() {
     for case in ours() {
         let files = sources(&case);

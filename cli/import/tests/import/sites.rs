@@ -118,6 +118,7 @@ fn a_watched_program_is_imported_or_is_the_first_loss() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn obsolete_haproxy_syntax_is_rewritten_so_that_haproxy_starts() {
     let old = "defaults\n mode http\n contimeout 4000\n clitimeout 9s\n srvtimeout 9s\n redispatch\n option forceclose\n\
                listen shop 0.0.0.0:80,:81\n bind-process 1\n block if { path_beg /admin }\n reqadd X-Share:\\ 5%\\ off\n rspidel ^Server:.*$\n\

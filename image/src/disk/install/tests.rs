@@ -79,6 +79,7 @@ impl Bench {
 }
 
 #[test]
+#[ignore = "needs sgdisk"]
 fn table_fits_the_disk_and_has_new_guids() {
     let Some(bench) = Bench::new() else { return };
     bench.install(2, &[]).unwrap();
@@ -93,6 +94,7 @@ fn table_fits_the_disk_and_has_new_guids() {
 }
 
 #[test]
+#[ignore = "needs sgdisk"]
 fn volume_on_the_boot_disk_is_kept_or_the_write_is_refused() {
     let Some(bench) = Bench::new() else { return };
     bench.install(4, &[]).unwrap();
@@ -108,6 +110,7 @@ fn volume_on_the_boot_disk_is_kept_or_the_write_is_refused() {
 }
 
 #[test]
+#[ignore = "needs sgdisk"]
 fn other_disks_are_erased_unless_they_hold_a_volume() {
     let Some(bench) = Bench::new() else { return };
     bench.sgdisk(&["--new=0:0:+1G", "--change-name=0:data"]);
@@ -118,10 +121,30 @@ fn other_disks_are_erased_unless_they_hold_a_volume() {
 }
 
 #[test]
+#[ignore = "needs sgdisk"]
 fn partition_added_after_dd_is_empty() {
     let Some(bench) = Bench::new() else { return };
     bench.open().write_all_at(&std::fs::read(bench.image(2)).unwrap(), 0).unwrap();
     bench.sgdisk(&ADD_VOLUME);
     let start = read_at(&bench.open(), bench.start("data"), MIB).unwrap();
     assert!(start.iter().all(|byte| *byte == 0));
+}
+
+#[test]
+#[ignore = "needs sgdisk"]
+fn disk_of_an_earlier_release_has_its_slot_in_place_and_keeps_its_volume() {
+    let mut releases = kodo_tests_released::all();
+    releases.retain(|release| release.disk.contains_key("kodo-a"));
+    assert!(!releases.is_empty());
+    for release in releases {
+        let Some(bench) = Bench::new() else { return };
+        release.disk[kodo_tests_released::TABLE].write(&bench.path("disk")).unwrap();
+        bench.open().set_len(DISK).unwrap();
+        assert_eq!(bench.start("kodo-a"), kodo_sealed::slot::PLACE, "{}", release.commit);
+        bench.sgdisk(&ADD_VOLUME);
+        let volume = bench.partition("data").unwrap();
+        bench.install(4, &[]).unwrap();
+        bench.assert_clean();
+        assert_eq!(bench.partition("data"), Some(volume), "{}", release.commit);
+    }
 }

@@ -1,8 +1,5 @@
 //! Shared by the tests: a socketpair like PID 1's, a full status, and waiting.
 
-#![allow(clippy::unwrap_used, reason = "a test that panics has failed")]
-#![allow(dead_code, reason = "each test program uses its own part")]
-
 pub(crate) mod child;
 
 use std::os::fd::OwnedFd;

@@ -12,6 +12,7 @@ mod identity;
 mod lease;
 mod merge;
 mod move_blocker;
+mod no_alloc;
 mod placement;
 mod policy;
 mod promote;

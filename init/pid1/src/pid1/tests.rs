@@ -260,6 +260,7 @@ fn the_console_comes_first_and_hears_everything_since_boot() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_nic_of_the_file_becomes_a_port_that_beats_and_follows_its_carrier() {
     if !kodo_tests_skip::require_root() {
         return;
@@ -652,6 +653,7 @@ fn passes(until: Duration) -> Passage {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn the_gate_follows_the_node_and_closes_with_it() {
     if !kodo_tests_skip::require_root() {
         return;

@@ -34,6 +34,7 @@ fn vips() -> [IpAddr; 2] {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn other_vips_where_it_stands() {
     let Some((mut gate, deadlines)) = gate(&[VIP4.into()]) else {
         return;
@@ -91,6 +92,7 @@ fn speaks_not() -> Vec<(Vec<u8>, &'static str)> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn an_open_gate_passes_everything_and_a_closed_one_all_but_the_vip() {
     let Some((gate, deadlines)) = gate(&vips()) else {
         return;
@@ -128,6 +130,7 @@ fn an_open_gate_passes_everything_and_a_closed_one_all_but_the_vip() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_gate_closes_by_itself_and_not_before() {
     let Some((gate, deadlines)) = gate(&vips()) else {
         return;
@@ -150,6 +153,7 @@ fn a_gate_closes_by_itself_and_not_before() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn frames_of_every_length_are_judged() {
     let Some((gate, _deadlines)) = gate(&vips()) else {
         return;
@@ -172,6 +176,7 @@ fn frames_of_every_length_are_judged() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn on_a_wire_short_frames_hurt_nobody() {
     on_a_wire(|gate, _deadlines, cable| {
         let _attached = gate.attach(cable.nic()).unwrap();
@@ -188,6 +193,7 @@ fn on_a_wire_short_frames_hurt_nobody() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn more_vips_than_slots_are_refused() {
     if !kodo_tests_skip::require_root() {
         return;
@@ -228,6 +234,7 @@ fn answers(cable: &Cable, v4: std::net::Ipv4Addr, v6: Ipv6Addr) -> Vec<&'static 
 const ALL: [&str; 6] = ["ARP", "ping", "TCP", "ND", "ping6", "TCP6"];
 
 #[test]
+#[ignore = "needs root"]
 fn on_a_wire_a_vip_is_silent_from_its_deadline_on() {
     on_a_wire(|gate, deadlines, cable| {
         // Fills the client's neighbour entry, and checks that the machine answers at all.
@@ -256,6 +263,7 @@ fn on_a_wire_a_vip_is_silent_from_its_deadline_on() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn on_a_wire_nothing_leaves_from_a_closed_vip() {
     on_a_wire(|gate, deadlines, cable| {
         let _attached = gate.attach(cable.nic()).unwrap();
@@ -293,6 +301,7 @@ fn on_a_wire_nothing_leaves_from_a_closed_vip() {
 const OTHER: [u8; 6] = [2, 0, 0, 0, 0, 2];
 
 #[test]
+#[ignore = "needs root"]
 fn on_a_wire_a_vip_changes_hands() {
     on_a_wire(|gate, slots, cable| {
         let _attached = gate.attach(cable.nic()).unwrap();
@@ -355,6 +364,7 @@ fn on_a_wire_a_vip_changes_hands() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn pid_1_hears_questions_about_a_closed_vip() {
     on_a_wire(|gate, _deadlines, cable| {
         let _attached = gate.attach(cable.nic()).unwrap();
@@ -377,6 +387,7 @@ fn pid_1_hears_questions_about_a_closed_vip() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_port_that_goes_away_takes_its_gate_along() {
     on_a_wire(|gate, _deadlines, cable| {
         let Ok(first) = gate.attach(cable.nic()) else {
@@ -398,6 +409,7 @@ fn a_port_that_goes_away_takes_its_gate_along() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn own_bfd_leaves_from_a_high_port_until_the_deadline() {
     use std::net::UdpSocket;
     let Some((mut gate, deadlines)) = gate(&[]) else { return };

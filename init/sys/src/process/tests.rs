@@ -52,6 +52,7 @@ fn a_child_starts_with_a_clean_slate() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_confined_child_has_one_capability_at_most() {
     if !kodo_tests_skip::require_root() {
         return;
@@ -83,6 +84,7 @@ fn a_confined_child_has_one_capability_at_most() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_child_has_all_groups_of_its_user() {
     if !kodo_tests_skip::require_root() {
         return;
@@ -108,6 +110,7 @@ fn a_child_has_all_groups_of_its_user() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_child_and_what_it_runs_make_the_calls_that_it_may() {
     if !kodo_tests_skip::require_root() {
         return;
@@ -142,6 +145,7 @@ fn a_child_and_what_it_runs_make_the_calls_that_it_may() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_child_without_a_network_sees_none() {
     if !kodo_tests_skip::require_root() {
         return;
@@ -163,6 +167,7 @@ fn a_child_without_a_network_sees_none() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_sandboxed_child_sees_one_directory_at_most() {
     if !kodo_tests_skip::require_root() {
         return;
@@ -208,4 +213,19 @@ fn a_signal_ends_the_process_behind_the_pidfd() {
     signal(&child.pidfd, Send::Kill).unwrap();
     assert_eq!(reap(child.pid), Some((child.pid, Ended::Signal(libc::SIGKILL))));
     signal(&child.pidfd, Send::Kill).unwrap();
+}
+
+/// Since glibc 2.41, `posix_spawn` holds a lock that its `sigaction` needs.
+#[test]
+fn children_start_while_another_thread_starts_programs() {
+    let (done, has_ended) = std::sync::mpsc::channel();
+    std::thread::spawn(move || {
+        (0..100).for_each(|_| assert_eq!(output("echo up", None), "up\n"));
+        done.send(())
+    });
+    let deadline = std::time::Instant::now() + std::time::Duration::from_secs(60);
+    while has_ended.try_recv().is_err() {
+        assert!(std::time::Instant::now() < deadline, "a child hangs before its exec");
+        std::process::Command::new("/bin/true").status().unwrap();
+    }
 }

@@ -102,6 +102,7 @@ fn ask(script: &str, writable: &[&str]) -> crate::Result<String> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_child_sees_its_root_and_nothing_else() {
     if !kodo_tests_skip::require_root() {
         return;
@@ -117,6 +118,7 @@ fn a_child_sees_its_root_and_nothing_else() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn its_output_has_names_that_it_can_open() {
     if !kodo_tests_skip::require_root() {
         return;
@@ -127,6 +129,7 @@ fn its_output_has_names_that_it_can_open() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn its_processes_share_memory_within_bounds() {
     if !kodo_tests_skip::require_root() {
         return;
@@ -139,6 +142,7 @@ fn its_processes_share_memory_within_bounds() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn it_writes_where_it_may_and_no_more_than_it_may() {
     if !kodo_tests_skip::require_root() {
         return;
@@ -155,6 +159,7 @@ fn it_writes_where_it_may_and_no_more_than_it_may() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn this_program_is_put_where_it_is_wanted() {
     if !kodo_tests_skip::require_root() {
         return;
@@ -172,6 +177,7 @@ fn this_program_is_put_where_it_is_wanted() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn it_sees_its_own_processes_only() {
     if !kodo_tests_skip::require_root() {
         return;
@@ -192,6 +198,7 @@ fn a_writable_place_outside_is_refused_before_anything_is_started() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_second_process_joins_the_first_one() {
     if !kodo_tests_skip::require_root() {
         return;
@@ -232,6 +239,7 @@ fn a_second_process_joins_the_first_one() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_directory_from_outside_is_shown_and_can_be_written_to() {
     if !kodo_tests_skip::require_root() {
         return;

@@ -147,6 +147,7 @@ fn server_reaches_client([near, far]: &[TcpStream; 2]) {
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn connection_that_was_busy_during_the_copy_survives_a_late_failover() {
     let Some(site) = Site::new() else { return };
     let ends = site.connect();
@@ -163,6 +164,7 @@ fn connection_that_was_busy_during_the_copy_survives_a_late_failover() {
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn connection_survives_silence_after_a_burst_through_the_new_gateway() {
     let Some(site) = Site::new() else { return };
     let (ends, _links) = (site.connect(), site.replicate(LARGE));
@@ -182,6 +184,7 @@ fn connection_survives_silence_after_a_burst_through_the_new_gateway() {
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn flows_of_udp_ping_esp_and_gre_outlast_their_timeouts_and_a_failover() {
     use rustix::net::{AddressFamily, SocketType, ipproto};
     const ECHO: [u8; 8] = [8, 0, 0xf7, 0xf8, 0, 7, 0, 0];
@@ -228,6 +231,7 @@ fn flows_of_udp_ping_esp_and_gre_outlast_their_timeouts_and_a_failover() {
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn check_reports_and_repairs_lost_entries_but_not_those_that_come_and_go() {
     let Some(site) = Site::new() else { return };
     site.gateways[1].enter(|| Table::open(PATIENCE)?.add_spacers(100, DAY)).unwrap();

@@ -80,6 +80,7 @@ fn tshark(node: &Namespace, stream: &Channel, options: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn capture_has_the_chosen_ports_in_both_directions_and_never_the_api() {
     let Some([node, host]) = namespaces::several() else { return };
     for (name, network) in [("lan", "10.0.1"), ("lan2", "10.0.2"), ("crossover", "10.0.3")] {
@@ -129,6 +130,7 @@ fn capture_has_the_chosen_ports_in_both_directions_and_never_the_api() {
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn capture_counts_what_a_slow_reader_loses() {
     const SENT: u64 = 20_000;
     let Some([node, host]) = namespaces::several() else { return };
@@ -162,6 +164,7 @@ fn capture_counts_what_a_slow_reader_loses() {
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn capture_refuses_a_faulty_filter() {
     let Some([node]) = namespaces::several() else { return };
     let (_pid1, mut stream) =
@@ -170,6 +173,7 @@ fn capture_refuses_a_faulty_filter() {
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn flows_are_selected_by_either_end_and_only_those_are_deleted() {
     let Some([node, outside, inside]) = namespaces::several() else { return };
     node.join(&outside, "out", "192.168.0");
@@ -211,6 +215,7 @@ fn flows_are_selected_by_either_end_and_only_those_are_deleted() {
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn sockets_are_listed_from_their_clients() {
     let Some([node]) = namespaces::several() else { return };
     let listener = node.enter(|| TcpListener::bind("[::1]:80")).unwrap();
@@ -234,6 +239,7 @@ fn sockets_are_listed_from_their_clients() {
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn tests_name_the_cause_of_a_failure() {
     let Some([node, host]) = namespaces::several() else { return };
     node.join(&host, "lan", "10.0.1");

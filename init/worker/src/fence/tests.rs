@@ -33,6 +33,7 @@ fn next(pid1: &mut Link) -> FromFence {
 }
 
 #[test]
+#[ignore = "needs ipmi_sim"]
 fn it_checks_regularly_and_switches_off_what_it_is_told() {
     let simulator = Simulator::start(Machine::Obeys);
     let (ours, theirs) = kodo_sys::seqpacket::pair().unwrap();

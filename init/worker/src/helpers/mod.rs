@@ -39,7 +39,9 @@ pub(crate) fn has_run_in_own_process() -> bool {
     }
     let _turn = ONE_AT_A_TIME.lock().unwrap_or_else(std::sync::PoisonError::into_inner);
     let mut test = std::process::Command::new(std::env::current_exe().expect("its program"));
-    test.arg("--exact").args(std::thread::current().name()).env(IS_INNER, "1");
+    test.args(["--include-ignored", "--exact"])
+        .args(std::thread::current().name())
+        .env(IS_INNER, "1");
     let output = test.output().expect("it starts");
     let printed = String::from_utf8_lossy(&output.stdout);
     assert!(

@@ -160,3 +160,46 @@ fn write(disk: &Disk, serial: u64, table: &[u8]) -> Result<()> {
 fn stored_update(disk: &Disk) -> Result<Option<OwnedFd>> {
     Record::newest(disk)?.map(|record| share(&record.update(disk)?)).transpose()
 }
+
+#[cfg(test)]
+mod tests {
+    use kodo_config::Cluster;
+    use kodo_node::Node;
+    use kodo_node::io::Input;
+    use kodo_sealed::{Update, files};
+    use kodo_tests_released::{CHANGE, CLUSTER};
+
+    use super::*;
+
+    #[test]
+    #[ignore = "needs direct I/O"]
+    fn partitions_of_earlier_releases_open_whole() {
+        let cluster = Cluster::parse("", CLUSTER, &|_, _| Err(String::new())).unwrap();
+        let image = files::image(cluster.file_hash(), &files::Digests::new());
+        let mut found = Vec::new();
+        for release in kodo_tests_released::all() {
+            let file = tempfile::NamedTempFile::new().unwrap();
+            release.disk["kodo-state"].write(file.path()).unwrap();
+            let (disk, [even, odd]) = read(file.path()).unwrap();
+
+            let now = std::time::Duration::ZERO;
+            let mut node = Box::new(Node::new(cluster.node("node1").unwrap(), 1, 1, now));
+            node.handle(now, Input::StateFound([&even, &odd]));
+            let standby: Vec<bool> = node.status().nodes.iter().map(|node| node.standby).collect();
+            assert_eq!(standby, [true, false], "{}", release.commit);
+
+            if let Some(record) = Record::newest(&disk).unwrap() {
+                let update = Update::kept(record.update(&disk).unwrap(), &cluster.keys, image);
+                assert_eq!(update.unwrap().bundle.text, CLUSTER.replace(CHANGE.0, CHANGE.1));
+                found.push(format!("update of {}", release.commit));
+            }
+            if let Some(events) = area::EVENTS.read(&disk) {
+                assert!(String::from_utf8_lossy(&events).contains("standby"));
+                found.push(format!("events of {}", release.commit));
+            }
+        }
+        for stored in ["update of 779dd19d", "events of 779dd19d"] {
+            assert!(found.iter().any(|it| it == stored), "{stored}");
+        }
+    }
+}

@@ -1,6 +1,5 @@
 //! Two nodes and what lies between them: every wire, helper and service answers a millisecond later.
 //! No call of a node may ask for memory.
-#![allow(dead_code, reason = "each test uses a part of it")]
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -102,6 +101,15 @@ pub(crate) struct World {
     pub(crate) acts: Vec<(usize, Action)>,
     /// Until then, the first node is cut off and removes no VIP, as while a driver resets its NIC.
     pub(crate) resetting_until: Duration,
+    /// Whether a host outside the cluster answers probes for the VIP.
+    pub(crate) has_stranger: bool,
+}
+
+/// The ARP reply of a host outside the cluster that has the address with this last byte.
+pub(crate) fn strangers_claim(last: u8) -> Vec<u8> {
+    let mac = [2, 0, 0, 0, 0, 9];
+    let address = [192, 168, 0, last];
+    [&[0xff; 6][..], &mac, &[8, 6, 0, 1, 8, 0, 6, 4, 0, 2], &mac, &address, &mac, &address].concat()
 }
 
 /// Runs `f`, which must not allocate.
@@ -145,6 +153,7 @@ impl World {
             reloads: Vec::new(),
             acts: Vec::new(),
             resetting_until: Duration::ZERO,
+            has_stranger: false,
         }
     }
 
@@ -200,6 +209,9 @@ impl World {
                 let is_arp = frame[12..14] == [0x08, 0x06];
                 if is_arp && frame[28..32] == [0; 4] && frame[38..42] == [192, 168, 0, 33] {
                     self.probed_at = self.now;
+                    if self.has_stranger {
+                        send(n, Message::Packet(port, strangers_claim(33)));
+                    }
                 }
                 if is_arp && frame[28..32] == [192, 168, 0, 33] {
                     let gate = self.gates.iter().rfind(|(_, node, _)| *node == n);

@@ -31,7 +31,7 @@ const ENTRIES: u64 = 500_000;
 /// What can be measured: kodo, keepalived as Debian installs it, and keepalived after an expert's tuning.
 pub const SIDES: [&str; 3] = ["kodo", "keepalived", "tuned"];
 
-/// Measures some of [`PAIRS`] and [`SIDES`]. `target` has the node's compiled programs.
+/// Measures some of [`PAIRS`] and [`SIDES`]. `target` has the checkout's build results.
 pub fn run(
     pairs: &[String],
     sides: &[String],

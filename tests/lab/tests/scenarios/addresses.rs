@@ -1,4 +1,6 @@
 //! A busy LAN: floods of ARP, lists of addresses that change, and cables that fail close together.
+//!
+//! Concerns: `netstack/src` `helpers/net` `gate`
 
 use std::net::IpAddr;
 use std::time::Duration;

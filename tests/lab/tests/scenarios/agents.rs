@@ -1,5 +1,7 @@
 //! OCF resource agents, init scripts and Heartbeat's resource scripts from Debian: monitored,
 //! failed, moved and promoted.
+//!
+//! Concerns: `src/agent` `recipes/ocf-` `recipes/lsb` `recipes/resource-d`
 
 use std::time::Duration;
 
@@ -16,21 +18,6 @@ const THREE_MB: u32 = 160;
 /// emulated processor.
 const PATIENT: (&str, &str) =
     ("interval = \"1s\"\ntimeout = \"1s\"", "interval = \"1s\"\ntimeout = \"10s\"");
-
-/// Adds a member to the example's group whose agent only remembers that it was started, and forgets
-/// it once.
-const FORGETFUL: Variant = &[
-    PATIENT,
-    (
-        "[[vip]]\n",
-        concat!(
-            "[[service]]\nname = \"keeper\"\nport = 81\nrecipe = \"",
-            env!("CARGO_MANIFEST_DIR"),
-            "/recipes/forgetful\"\n\n[service.probe]\ninterval = \"1s\"\n\n[[vip]]\n"
-        ),
-    ),
-    ("members = [\"web\", \"vip\"]", "members = [\"web\", \"keeper\", \"vip\"]"),
-];
 
 /// Adds a member with an init script to the example's group, and a second group with a resource
 /// script. The second group prefers the other node, because each of the two needs an emulated
@@ -100,54 +87,6 @@ fn scripts_start_fail_recover_and_stop() {
     }
     assert!(story.said(&heir, "pages says: start for MOVE", before));
     println!("scripts, moved: outage {:?}", story.outage(before));
-    story.end();
-}
-
-#[test]
-#[ignore = "long"]
-fn a_failing_monitor_leads_to_recovery() {
-    let story = Story::sized(PAIR.with(FORGETFUL), MEMORY_MB);
-    let began = story.now();
-    story.lab.power_on_all().expect("power");
-    let active = story.serving(SOON);
-    let code = "lab:forgetful monitor: not running (code 7)";
-    story.says(&active, code, began, SOON);
-    story.says(&active, "start for RECOVER", began, SOON);
-    story.settled();
-
-    // In a planned move, the agent stops it.
-    let heir = story.other(&active);
-    let before = story.now();
-    story.moves(GROUP, &active, &heir, SOON);
-    story.says(&active, "keeper says: stop for", before, SOON);
-    assert!(story.said(&heir, "keeper says: start for MOVE", before));
-    println!("an agent, moved: outage {:?}", story.outage(before));
-    story.settled();
-
-    // After a power cut, the agent stops nothing.
-    let before = story.now();
-    story.power_loss(&heir, &active, SOON);
-    assert!(story.said(&active, "keeper says: start for FAILOVER", before));
-    println!("an agent, power loss: outage {:?}", story.outage(before));
-    story.end();
-}
-
-#[test]
-#[ignore = "long"]
-fn the_apache_agent_serves() {
-    let variant: Variant = &[
-        ("kind = \"builtin\"", "recipe = \"ocf-apache\""),
-        ("start_timeout = \"10s\"", "start_timeout = \"40s\""),
-        ("stop_timeout = \"2s\"", "stop_timeout = \"20s\""),
-        (
-            "path = \"/\"\ninterval = \"1s\"\ntimeout = \"1s\"",
-            "interval = \"5s\"\ntimeout = \"20s\"",
-        ),
-    ];
-    let story = Story::sized(PAIR.with(variant), MEMORY_MB).up();
-    let (active, standby) = story.roles(SOON);
-    let outage = story.power_loss(&active, &standby, SOON);
-    println!("the apache agent: outage {outage:?}");
     story.end();
 }
 

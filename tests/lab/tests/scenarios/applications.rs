@@ -1,4 +1,6 @@
 //! The examples `wordpress` and `django`, with curl as their client.
+//!
+//! Concerns: `examples/django` `examples/wordpress` `recipes/php` `recipes/python` `svc/jobs`
 
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -148,6 +150,7 @@ fn lost_in_power_cuts(cluster: Cluster, cuts: usize) -> Vec<String> {
 }
 
 #[test]
+#[ignore = "uses the optimised image"]
 fn wordpress_survives_a_power_cut() {
     assert_eq!(lost_in_power_cuts(WORDPRESS, 1), [""; 0]);
 }

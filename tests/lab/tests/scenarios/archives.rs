@@ -1,4 +1,6 @@
 //! `kodo volume data export` and `import`, judged by GNU tar.
+//!
+//! Concerns: `volume/archive` `sealed/src/archive` `routes/archive`
 
 use std::path::Path;
 use std::process::Command;

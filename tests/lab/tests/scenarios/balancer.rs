@@ -1,4 +1,6 @@
 //! A pair of directors between Linux hosts: connections survive failovers, and servers come and go.
+//!
+//! Concerns: `balancer` `ipvs`
 
 use std::io::ErrorKind;
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};
@@ -12,7 +14,7 @@ use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::traffic::{
     Echo, Page, echo_server, hide_vip, tunnel_end, udp_server, web_server,
 };
-use kodo_tests_lab::{Cluster, DIRECTORS, Desk, PAIR, Story, boot_json, command, named};
+use kodo_tests_lab::{Cluster, DIRECTORS, Desk, PAIR, Story, boot_json, named};
 use serde_json::Value;
 
 const SOON: Duration = Duration::from_secs(40);
@@ -199,6 +201,7 @@ fn downloads(story: &Story) {
 }
 
 #[test]
+#[ignore = "uses the optimised image"]
 fn connections_survive_failovers_by_nat_direct_routing_and_tunnel() {
     const EACH: usize = 100;
     const PORTS: [u16; 3] = [7001, 7002, 7003];
@@ -468,6 +471,7 @@ impl Pair<'_> {
 }
 
 #[test]
+#[ignore = "uses the optimised image"]
 fn only_images_that_need_them_have_ipvs_and_haproxy() {
     let has = |cluster, text: &str| {
         let boot = kodo_qemu::Boot::read(&boot_json(cluster)).expect("a boot.json");
@@ -479,14 +483,4 @@ fn only_images_that_need_them_have_ipvs_and_haproxy() {
     for (file, user) in [("/ip_vs.ko", THREE_WAYS), ("usr/sbin/haproxy\0", super::proxy::SHOP)] {
         assert_eq!([has(user, file), has(PAIR, file)], [true, false], "{file}");
     }
-}
-
-#[test]
-fn direct_routing_to_another_port_is_refused() {
-    let words =
-        &[("\"nat\" ", "\"direct\" "), ("\"10.1.0.21\"\nweight", "\"10.1.0.21:81\"\nweight")];
-    let file = Desk::new("direct", DIRECTORS).file(words, "");
-    let done = Command::new(command()).arg("check").arg(file).output().expect("kodo runs");
-    let said = String::from_utf8_lossy(&[done.stdout, done.stderr].concat()).into_owned();
-    assert!(!done.status.success() && said.contains("cannot change the port"), "{said}");
 }

@@ -1,4 +1,6 @@
 //! Every way to boot gives the same node: with its kernel parameters, and knowing its image.
+//!
+//! Concerns: `image/src/disk` `image/src/artefact` `pid1/src/boot`
 
 use std::fs;
 use std::os::unix::fs::FileExt as _;
@@ -131,6 +133,7 @@ fn boot(
 }
 
 #[test]
+#[ignore = "uses the optimised image"]
 fn uefi_through_ipxe() {
     if let Some(reason) = kodo_tests_lab::hosts::obstacle() {
         return kodo_tests_skip::skip(reason);

@@ -1,5 +1,7 @@
 //! A busy day: a service that is full or starved keeps its clients, and one that hangs among clients
 //! still fails over.
+//!
+//! Concerns: `svc/check` `svc/examiner` `svc/evidence` `init/probe/src` `resource/src/service`
 
 use std::net::Ipv4Addr;
 use std::process::Stdio;
@@ -207,6 +209,7 @@ fn program() -> Day {
 }
 
 #[test]
+#[ignore = "uses the optimised image"]
 fn overload_causes_no_failover() {
     Day { phase: Duration::from_secs(6), ..program() }.overloaded_then(|_, _| {});
 }

@@ -1,4 +1,6 @@
 //! Cables are cut, in both directions or one, and machines stop for a while.
+//!
+//! Concerns: `engine/lease` `engine/lateness` `src/pauses`
 
 use std::time::Duration;
 

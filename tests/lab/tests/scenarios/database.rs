@@ -1,5 +1,7 @@
 //! A database on a mirrored volume, while a client writes. No fault loses an acknowledged record.
 //! The disks are judged from outside, by their files.
+//!
+//! Concerns: `-volume/` `volume/mirror` `engine/copies`
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! A machine, its kernel, PID 1 or its service fails.
+//!
+//! Concerns: `pid1/supervise` `pid1/watchdog` `helpers/feeder`
 
 use std::time::Duration;
 
@@ -76,6 +78,7 @@ pub(crate) fn pid1_stuck(story: &Story) {
 }
 
 #[test]
+#[ignore = "uses the optimised image"]
 fn service_crash() {
     let story = Story::begin(&[("migration_threshold = 3", "migration_threshold = 2")]);
     let (active, standby) = story.roles(TAKEOVER);

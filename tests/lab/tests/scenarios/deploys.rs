@@ -1,4 +1,6 @@
 //! `kodo apply` with new versions of a container image, which umoci builds.
+//!
+//! Concerns: `commands/apply` `image/src/deploy` `helpers/files` `pid1/versions`
 
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};
@@ -128,6 +130,7 @@ fn hot_standby() -> Shop {
 }
 
 #[test]
+#[ignore = "uses the optimised image"]
 fn hot_standby_loses_no_request_to_good_or_bad_versions() {
     let shop = hot_standby();
     let (Some((requests, _host)), began) = (shop.load(), Instant::now()) else { return };

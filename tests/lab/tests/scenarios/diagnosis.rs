@@ -1,4 +1,6 @@
 //! An operator on the LAN looks into a gateway with a balancer, by the `kodo` command alone.
+//!
+//! Concerns: `diagnosis` `commands/capture` `commands/connections`
 
 use std::net::{SocketAddrV4, UdpSocket};
 use std::path::Path;

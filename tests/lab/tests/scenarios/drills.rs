@@ -1,4 +1,6 @@
 //! `kodo drill all`, from a host on the clients' LAN.
+//!
+//! Concerns: `commands/drill`
 
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};

@@ -1,4 +1,6 @@
 //! A gateway with a filter, NAT, IPv6, a TCP proxy and ACME at once.
+//!
+//! Concerns: `features/filter` `helpers/filter` `acme/src`
 
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError::Timeout};
@@ -8,10 +10,9 @@ use kodo_tests_lab::hosts::{self, Daemon, Host};
 use kodo_tests_lab::load::Requests;
 use kodo_tests_lab::router::{self, Router};
 use kodo_tests_lab::traffic::{Echo, Running, connect, echo_server, line, web_server};
-use kodo_tests_lab::{Cluster, Desk, Story, disk, released};
+use kodo_tests_lab::{Cluster, Desk, Story, disk, previous_image};
 
 use crate::pebble::{self, AUTHORITY, Authority, SOON};
-use crate::releases::PREVIOUS;
 
 const MEMORY_MB: u32 = 320;
 /// Parts of the image that `edge.toml` does not use.
@@ -109,6 +110,7 @@ impl Office {
 }
 
 #[test]
+#[ignore = "uses the optimised image"]
 fn gateway_with_proxies_serves_and_gets_its_certificate() {
     let Some(office) = Office::start(text, |_| None) else { return };
     office.serves();
@@ -201,12 +203,9 @@ fn loaded_gateway_is_updated_from_the_previous_release_and_back() {
     if let Some(reason) = router::obstacle() {
         return kodo_tests_skip::skip(reason);
     }
-    if !kodo_tests_lab::has_commit(PREVIOUS) {
-        return kodo_tests_skip::skip("this clone lacks the commit of the previous release");
-    }
     let peer = "[[node]]\nbgp = [{ peer = \"192.168.0.254\", asn = 65000 }]";
     let text = || text().replace("[[node]]", peer) + ROUTED;
-    let old_image = |cluster| Some(released(PREVIOUS, cluster).with_file_name("kodo.img"));
+    let old_image = |cluster| Some(previous_image(cluster).with_file_name("kodo.img"));
     let Some(office) = Office::start(text, old_image) else { return };
     let Office { story, outside, inside, authority, .. } = &office;
     let mut router = Router::join(&story.lab);

@@ -1,4 +1,6 @@
 //! Two machines and no third one. Each can be fenced by the other: node1 by IPMI, node2 by Redfish.
+//!
+//! Concerns: `fence`
 
 use kodo_tests_lab::controllers::with_controllers;
 use kodo_tests_lab::records::{MEMORY_MB, SOON, cluster};
@@ -28,6 +30,7 @@ fn process(story: &Story, node: &str) -> impl PartialEq + std::fmt::Debug + use<
 
 /// Each node fences the other once, so both protocols are used.
 #[test]
+#[ignore = "boots machines"]
 fn a_dead_node_is_fenced_and_powered_on_again() {
     let story = Story::dark_on(PAIR.with([NO_PING, BMCS].concat().leak()), |_| {});
     with_controllers(&story.lab, || {

@@ -1,4 +1,6 @@
 //! What a real server needs from the image: drivers that load, a power button, enough memory.
+//!
+//! Concerns: `image/src/modules` `image/src/firmware` `helpers/dev` `image/src/kernel`
 
 use std::process::Command;
 use std::time::Duration;

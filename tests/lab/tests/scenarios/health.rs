@@ -1,4 +1,6 @@
 //! A machine that overheats.
+//!
+//! Concerns: `dev/heat` `dev/checkup` `engine/health`
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! A node's own load must not delay its heartbeats.
+//!
+//! Concerns: `processes/src/table` `sys/src/schedule`
 
 use std::time::{Duration, Instant};
 

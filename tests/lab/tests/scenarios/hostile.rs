@@ -1,10 +1,12 @@
-//! Frames that must change nothing: forged ones, replayed ones, those of a second machine with the
-//! same identity, and noise. Also a VIP for which a machine outside the cluster answers.
+//! Frames that must change nothing: forged ones, replayed ones, and noise. Also a VIP for which a
+//! machine outside the cluster answers. The simulator has more variants of each.
+//!
+//! Concerns: `netstack/src` `engine/src/codec`
 
 use std::time::Duration;
 
-use kodo_qemu::{Direction, Entry, EtherType, Event, Mark};
-use kodo_tests_lab::{GROUP, Story, TWIN};
+use kodo_qemu::{Direction, EtherType, Mark};
+use kodo_tests_lab::{GROUP, Story};
 use serde_json::Value;
 
 const SOON: Duration = Duration::from_secs(15);
@@ -48,15 +50,24 @@ pub(crate) fn heartbeats(story: &Story, cable: &str, since: Mark) -> Vec<(String
 
 #[test]
 #[ignore = "long"]
-fn forged_and_random_frames() {
+fn bad_frames_are_counted_and_change_nothing() {
     let story = Story::begin(&[]);
     let active = story.serving(SOON);
-    let recorded = heartbeats(&story, "crossover", story.began());
+    for attempt in [replayed_frames, forged_and_random_frames, serial_noise] {
+        attempt(&story);
+        story.settled();
+        assert_eq!(story.serving(SOON), active);
+    }
+    story.end();
+}
+
+fn forged_and_random_frames(story: &Story) {
+    let recorded = heartbeats(story, "crossover", story.began());
     for node in story.nodes() {
         let sender = story.other(&node);
-        let unchanged = state(&story, &node);
+        let unchanged = state(story, &node);
         let names = ["forged", "malformed", "replayed"];
-        let before = names.iter().map(|name| counter(&story, &node, name)).sum();
+        let before = names.iter().map(|name| counter(story, &node, name)).sum();
         let mut sent = 0;
         let theirs = recorded.iter().filter(|(from, _)| *from == sender);
         for (at, (_, frame)) in theirs.take(50).enumerate() {
@@ -72,94 +83,40 @@ fn forged_and_random_frames() {
                 sent += 1;
             }
         }
-        counted(&story, &node, &names, before, sent);
-        assert_eq!(state(&story, &node), unchanged);
+        counted(story, &node, &names, before, sent);
+        assert_eq!(state(story, &node), unchanged);
     }
-    assert_eq!(story.serving(SOON), active);
-    story.settled();
-    story.end();
 }
 
-#[test]
-#[ignore = "long"]
-fn replayed_in_this_life_and_the_next() {
-    let story = Story::begin(&[]);
-    let active = story.serving(SOON);
+fn replayed_frames(story: &Story) {
     let names = ["replayed", "stale", "twin"];
-    let first_life = heartbeats(&story, "crossover", story.began());
-    let first_life = &first_life[first_life.len().saturating_sub(200)..];
-
-    let replay = |what: &str| {
-        for node in story.nodes() {
-            let unchanged = state(&story, &node);
-            let before = names.iter().map(|name| counter(&story, &node, name)).sum();
-            let mut sent = 0;
-            for (from, frame) in first_life.iter().filter(|(from, _)| *from != node) {
-                story.lab.inject("crossover", from, frame).expect("a cable");
-                sent += 1;
-            }
-            counted(&story, &node, &names, before, sent);
-            assert_eq!(state(&story, &node), unchanged, "{what} at {node}");
-        }
-    };
-    replay("this life's recording");
-    assert_eq!(story.serving(SOON), active);
-
-    // Now each node in turn restarts, so the recording is of an earlier incarnation.
+    let recorded = heartbeats(story, "crossover", story.began());
+    let recorded = &recorded[recorded.len().saturating_sub(200)..];
     for node in story.nodes() {
-        let before = story.now();
-        story.simulate(&format!("--fail {node} --join {node}"));
-        story.lab.reset(&node).expect("reset");
-        story.says(&story.other(&node), "restarted", before, BOOT);
-        story.settled();
-        let serving = story.serving(SOON);
-        replay("an earlier life's recording");
-        assert_eq!(story.serving(SOON), serving);
+        let unchanged = state(story, &node);
+        let before = names.iter().map(|name| counter(story, &node, name)).sum();
+        let mut sent = 0;
+        for (from, frame) in recorded.iter().filter(|(from, _)| *from != node) {
+            story.lab.inject("crossover", from, frame).expect("a cable");
+            sent += 1;
+        }
+        counted(story, &node, &names, before, sent);
+        assert_eq!(state(story, &node), unchanged, "at {node}");
     }
-    story.settled();
-    story.end();
 }
 
-#[test]
-#[ignore = "long"]
-fn serial_noise() {
-    let story = Story::begin(&[]);
-    let active = story.serving(SOON);
+fn serial_noise(story: &Story) {
     let before = story.now();
     for node in story.nodes() {
-        let noise = counter(&story, &node, "noise");
+        let noise = counter(story, &node, "noise");
         let towards = Direction::To(node.clone());
         let harmed = story.lab.fault("serial", &towards, |faults| faults.noise = 2000);
         harmed.expect("a line");
-        counted(&story, &node, &["noise"], noise, 2000);
+        counted(story, &node, &["noise"], noise, 2000);
         story.heal(&["serial"]);
         story.path(&node, "serial", "up", SOON);
     }
-    story.settled();
-    assert_eq!(story.serving(SOON), active);
     assert!(story.lab.client().failures(before.at).is_empty());
-    story.end();
-}
-
-#[test]
-#[ignore = "long"]
-fn twins() {
-    let story = Story::with_twin();
-    let active = story.serving(SOON);
-    let nodes = story.nodes();
-    let before = story.now();
-    let lives = state(&story, &nodes[1]);
-    story.lab.power_on(TWIN).expect("power");
-    // The new machine logs the conflict too, for a person at its console.
-    story.says(TWIN, "was there first", before, BOOT);
-    story.says(&nodes[1], "two machines are", before, BOOT);
-    let now = state(&story, &nodes[1]);
-    assert_eq!(now, lives, "the newcomer displaces nothing");
-    assert_eq!(story.serving(SOON), active);
-    let reset = |entry: &Entry| matches!(entry.event, Event::Reset { .. }).then_some(());
-    let resets = story.lab.journal().find(before.events, reset);
-    assert_eq!(resets, None, "no restart loop");
-    story.end();
 }
 
 /// A machine outside the cluster already answers for the VIP. No node binds the VIP until that
@@ -233,20 +190,6 @@ fn outwaits_the_stranger(story: Story, node: &str, since: Mark) {
     story.served_by(node, SOON);
     println!("served {:?} after the stranger left", story.now().at - gone.at);
     story.measured();
-}
-
-/// A machine outside the cluster appears during a takeover, after the standby's last search.
-#[test]
-#[ignore = "long"]
-fn a_stranger_amid_a_takeover() {
-    let story = Story::begin(&[]);
-    let (holder, next) = story.roles(SOON);
-    let before = story.now();
-    story.lab.power_off(&holder).expect("power");
-    story.says(&next, "late, silent", before, SOON);
-    add_stranger(&story);
-    story.says(&next, UNBOUND, before, SOON);
-    outwaits_the_stranger(story, &next, before);
 }
 
 /// A machine outside the cluster appears while a node stands by. That node has handed the VIP over,

@@ -1,4 +1,6 @@
 //! Clusters from other programs' files: the output of `kodo import` boots and serves.
+//!
+//! Concerns: `cli/import/src/write`
 
 use std::net::{TcpListener, TcpStream};
 use std::time::Duration;

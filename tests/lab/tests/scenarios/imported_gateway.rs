@@ -1,4 +1,6 @@
 //! A gateway that was imported from `nftables.conf` treats packets as its old rules do.
+//!
+//! Concerns: `import/src/read/firewall` `import/src/write/filter`
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;

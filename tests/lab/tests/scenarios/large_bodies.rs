@@ -1,4 +1,6 @@
 //! An imported nginx carries bodies that are far larger than the room for its temporary files.
+//!
+//! Concerns: `read/site/nginx` `svc/room`
 
 use std::io::{self, BufRead as _, BufReader, Read, Write};
 use std::net::{TcpListener, TcpStream};

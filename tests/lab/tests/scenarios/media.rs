@@ -1,6 +1,8 @@
 //! Boots `kodo.img` from a disk, a USB stick and a CD, by BIOS, by UEFI and with Secure Boot. Also
 //! tests which of its two slots starts, and updates of a slot. Each machine is a QEMU with only the
 //! medium and two network cards.
+//!
+//! Concerns: `image/src/disk` `slots`
 
 use std::collections::BTreeSet;
 use std::fs::File;

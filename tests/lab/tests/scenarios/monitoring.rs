@@ -1,4 +1,6 @@
 //! A site's monitoring, made of Debian's servers and clients on a host of the LAN.
+//!
+//! Concerns: `init/notify/src` `features/monitoring`
 
 use std::net::Ipv4Addr;
 use std::process::Command;

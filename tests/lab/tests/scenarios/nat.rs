@@ -1,4 +1,6 @@
 //! A gateway with source NAT, a forwarded port and a balancer. The scenario has both ends of each connection.
+//!
+//! Concerns: `conntrack` `filter/nat` `filter/translate`
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};
@@ -176,7 +178,10 @@ fn nothing_else_is_forwarded_and_a_stuck_node_translates_nothing() {
         "the last translated packet left after {spoke:?}, the reset came after {:?}",
         story.now().at.saturating_sub(before.at)
     );
-    assert!(spoke < Duration::from_millis(2500), "the lease is 1.7 s");
+    assert!(
+        spoke < Duration::from_millis(3250),
+        "the drill begins after 1 s, and the lease is 1.7 s"
+    );
     story.agree();
 }
 

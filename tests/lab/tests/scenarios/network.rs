@@ -1,5 +1,7 @@
 //! Diskless machines boot from `kodo boot-server`. They and the server are connected to two bridges
 //! in a separate network namespace.
+//!
+//! Concerns: `boot-server/src` `boot_server` `enrol`
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

@@ -1,4 +1,6 @@
 //! Seeing and operating a pair: the page, events, metrics, TLS, and an API under load.
+//!
+//! Concerns: `admin/src/http` `admin/src/stores`
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::net::TcpStream;
@@ -10,7 +12,7 @@ use kodo_image::program::Programs;
 use kodo_image::progress::Silent;
 use kodo_program::Effort;
 use kodo_tests_lab::hosts::{Host, obstacle};
-use kodo_tests_lab::{BOOKWORM, Desk, PAIR, Story, TOKEN, Variant, command};
+use kodo_tests_lab::{Desk, PAIR, Story, TOKEN, Variant, command};
 use serde_json::Value;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../..");
@@ -60,6 +62,7 @@ fn events(story: &Story, node: &str) -> Vec<Value> {
 }
 
 #[test]
+#[ignore = "uses the optimised image"]
 fn a_failover_is_seen_on_the_page_in_the_log_and_in_the_metrics() {
     let (story, desk) = (Story::of(PAIR), Desk::new("page", PAIR));
     let both = desk.file(BOTH, "");
@@ -146,33 +149,6 @@ fn with_tls_required_no_token_is_on_the_wire() {
     story.measured();
 }
 
-#[test]
-#[ignore = "long"]
-fn the_command_of_0_1_operates_these_nodes() {
-    let program = kodo_tests_lab::released_command("96f91c0");
-    // That release does not know the key `suite`.
-    let pair = PAIR.with(&[BOOKWORM]).changed();
-    let (story, desk) = (Story::of(pair), Desk::new("previous", pair));
-    let file = desk.file(&[(OFF, ""), ("migration_threshold = 3", "migration_threshold = 4")], "");
-    let nodes = story.nodes().into_iter().map(|node| story.admin(&node).address().to_string());
-    let nodes = nodes.collect::<Vec<_>>().join(",");
-    let old = |words: &[&str]| {
-        let mut kodo = Command::new(&program);
-        let done = kodo.args(words).env("KODO_NODE", &nodes).env("KODO_TOKEN", TOKEN).output();
-        let done = done.expect("the old command");
-        assert!(done.status.success(), "{words:?}: {done:?}");
-        String::from_utf8_lossy(&done.stdout).into_owned()
-    };
-    assert!(old(&["status"]).contains("healthy") && old(&["log"]).contains("www"));
-    old(&["apply", "--yes", name(&file)]);
-    old(&["drain", "node1"]);
-    story.served_by("node2", SOON);
-    old(&["online", "node1"]);
-    old(&["move", "www", "node1"]);
-    story.served_by("node1", SOON);
-    story.measured();
-}
-
 /// A second service, which prints 10,000 lines at its start.
 const NOISY: Variant = &[
     ("members = [\"web\", ", "members = [\"web\", \"noisy\", "),
@@ -234,7 +210,7 @@ fn slow_connections_and_random_requests_delay_no_heartbeat() {
     // Anybody on the network can do this much, so it must cost no client a request.
     story.undisturbed("node1", before);
 
-    let mut fuzzer = Command::new(kodo_tests_lab::python_program("schemathesis"));
+    let mut fuzzer = Command::new("schemathesis");
     fuzzer
         .current_dir(env!("CARGO_TARGET_TMPDIR"))
         .arg("run")
@@ -273,6 +249,7 @@ fn slow_connections_and_random_requests_delay_no_heartbeat() {
 }
 
 #[test]
+#[ignore = "uses the optimised image"]
 fn pid_1_and_the_example_stay_small() {
     if Effort::from_environment() == Effort::Quick {
         return kodo_tests_skip::skip("the quick build is larger");

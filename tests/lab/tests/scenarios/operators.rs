@@ -1,4 +1,6 @@
 //! Orders of operators, and changes to the cluster while they work.
+//!
+//! Concerns: `engine/agree` `engine/command`
 
 use std::time::Duration;
 

@@ -1,5 +1,7 @@
 //! Services that are third-party programs, one from each supported source, all on one pair. Each
 //! has its own group and VIP, and one image contains them all.
+//!
+//! Concerns: `image/src/root`
 
 use std::time::Duration;
 

@@ -14,6 +14,7 @@ fn in_turn(situations: &[fn(&Story)]) {
 }
 
 #[test]
+#[ignore = "boots machines"]
 fn cables_are_cut_and_operators_move_the_group() {
     in_turn(&[
         boots::simultaneous_boot,
@@ -27,6 +28,7 @@ fn cables_are_cut_and_operators_move_the_group() {
 }
 
 #[test]
+#[ignore = "boots machines"]
 fn machines_die_hang_and_stall() {
     in_turn(&[deaths::power_loss, deaths::pid1_stuck, cables::stall_past_deadtime]);
 }

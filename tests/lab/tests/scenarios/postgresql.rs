@@ -1,5 +1,7 @@
 //! PostgreSQL with its own streaming replication. It is overloaded, or the primary's node loses its
 //! power.
+//!
+//! Concerns: `recipes/postgresql/` `engine/promote`
 
 use kodo_tests_lab::{POSTGRESQL, Story, named};
 

@@ -1,4 +1,6 @@
 //! Faults that last and move nothing: each must show on both nodes, and reach whoever is on call.
+//!
+//! Concerns: `api/src/health` `admin/src/metrics`
 
 use std::net::Ipv4Addr;
 use std::process::Command;

@@ -1,5 +1,7 @@
 //! Follows the manual's procedures for PostgreSQL on the example `django`, whose uploads are on the
 //! database's volume.
+//!
+//! Concerns: `docs/configure/databases` `recipes/postgresql-volume`
 
 use std::path::Path;
 use std::process::Command;

@@ -1,4 +1,6 @@
 //! Walks the table of processes: kills each one, stops each one, and sees the declared result.
+//!
+//! Concerns: `init/processes/src` `pid1/supervise`
 
 use std::sync::mpsc;
 use std::time::{Duration, Instant};

@@ -1,4 +1,6 @@
 //! Nodes with several processors keep their clients' packets away from PID 1.
+//!
+//! Concerns: `processors` `net/queues`
 
 use std::net::{Ipv4Addr, SocketAddrV4};
 use std::time::Duration;

@@ -2,6 +2,8 @@
 //!
 //! The tests determine an instance's role by requests, through the VIP and at each node's own
 //! address.
+//!
+//! Concerns: `engine/promote` `resource/src/role`
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! What resets a node and what does not, and the cause that the next boot reports.
+//!
+//! Concerns: `last_reboot` `last_words` `dev/crash` `dev/watchdog`
 
 use std::time::Duration;
 

@@ -1,5 +1,7 @@
 //! Rolling upgrades of a pair with `kodo update`, while the lab's client sends requests, and two
 //! releases in one cluster.
+//!
+//! Concerns: `commands/update` `slots` `src/legacy` `engine/src/codec`
 
 use std::path::Path;
 use std::process::Command;
@@ -10,18 +12,12 @@ use kodo_tests_lab::hosts::Host;
 use kodo_tests_lab::load::Requests;
 use kodo_tests_lab::site::curl;
 use kodo_tests_lab::{
-    BOOKWORM, Cluster, DATABASE, Desk, GROUP, PAIR, Story, Variant, disk, records, released,
+    BOOKWORM, Cluster, DATABASE, Desk, GROUP, PAIR, Story, Variant, disk, previous_image, records,
 };
 
 use crate::sql::{self, Client};
 
 const TAKEOVER: Duration = Duration::from_secs(15);
-/// The first release. Its nodes have no slots, so each is updated by a new kernel and initramfs.
-const FIRST: &str = "c6712c7";
-/// The first release with A/B slots.
-const FIRST_WITH_SLOTS: &str = "96f91c0";
-/// 0.4.0.
-pub(crate) const PREVIOUS: &str = "6b95e5ba";
 const REPORTED: Duration = Duration::from_secs(30);
 
 /// A settled pair whose machines boot this image from a SATA disk.
@@ -77,11 +73,9 @@ fn a_broken_service_reaches_one_node_which_rolls_back() {
 }
 
 #[test]
+#[ignore = "uses the optimised image"]
 fn a_pair_is_updated_from_the_previous_release_without_a_failed_request() {
-    if !kodo_tests_lab::has_commit(PREVIOUS) {
-        return kodo_tests_skip::skip("this clone lacks the commit of the previous release");
-    }
-    let (old, new) = (released(PREVIOUS, PAIR).with_file_name("kodo.img"), disk(PAIR, "new"));
+    let (old, new) = (previous_image(PAIR).with_file_name("kodo.img"), disk(PAIR, "new"));
     let story = pair(PAIR, &old);
     let before = story.now();
     simulate_turns(&story);
@@ -92,22 +86,8 @@ fn a_pair_is_updated_from_the_previous_release_without_a_failed_request() {
 
 #[test]
 #[ignore = "long"]
-fn a_pair_is_updated_from_the_first_release_with_slots() {
-    let (old, new) =
-        (released(FIRST_WITH_SLOTS, PAIR).with_file_name("kodo.img"), disk(PAIR, "new"));
-    let story = pair(PAIR, &old);
-    let before = story.now();
-    simulate_turns(&story);
-    assert_eq!(update(&story, &new).matches("in clear text").count(), 2);
-    assert_no_failed_request(&story, before);
-    story.end();
-}
-
-#[test]
-#[ignore = "long"]
 fn each_release_takes_over_from_the_other() {
-    let story =
-        Story::beside(PAIR, &released(FIRST, PAIR), kodo_qemu::Options::default().memory_mb);
+    let story = Story::beside(PAIR, &previous_image(PAIR), kodo_qemu::Options::default().memory_mb);
     story.settled();
     for _ in story.nodes() {
         let (active, standby) = story.roles(TAKEOVER);
@@ -135,7 +115,7 @@ fn pair_with_a_proxy_and_a_synced_directory_is_updated_and_rolled_back() {
         ("[[vip]]", PROXY),
     ]);
     let (old, new) =
-        (released(PREVIOUS, cluster).with_file_name("kodo.img"), disk(cluster, "synced-new"));
+        (previous_image(cluster).with_file_name("kodo.img"), disk(cluster, "synced-new"));
     let story = Story::on(cluster, |options| {
         (options.disk_image, options.memory_mb) = (Some(old.clone()), 384);
         options.probe.every *= 4;
@@ -160,11 +140,10 @@ fn pair_with_a_proxy_and_a_synced_directory_is_updated_and_rolled_back() {
 #[test]
 #[ignore = "long"]
 fn commands_of_this_release_and_of_the_previous_one_operate_nodes_of_both() {
-    let pair = PAIR.with(&[BOOKWORM]).changed();
-    let image = released(PREVIOUS, pair);
-    let commands = [kodo_tests_lab::released_command(PREVIOUS), kodo_tests_lab::command()];
-    let story = Story::beside(pair, &image, 256);
-    let desk = Desk::new("two-commands", pair);
+    let image = previous_image(PAIR);
+    let commands = [kodo_tests_lab::previous_command(), kodo_tests_lab::command()];
+    let story = Story::beside(PAIR, &image, 256);
+    let desk = Desk::new("two-commands", PAIR);
     let files = [
         desk.file(&[("migration_threshold = 3", "migration_threshold = 4")], ""),
         desk.file(&[], ""),
@@ -216,7 +195,7 @@ fn loaded_site_keeps_its_rows_and_applied_files_through_an_update_and_a_rollback
     let unchanged = site.with(&[BOOKWORM]).changed();
     let desk = Desk::new("site", unchanged);
     desk.write("pages/index.html", "from the image");
-    let old = released(PREVIOUS, unchanged).with_file_name("kodo.img");
+    let old = previous_image(unchanged).with_file_name("kodo.img");
     let (bookworm, trixie) = (disk(unchanged, "database-12"), disk(site, "database-13"));
     let story = Story::dark_on(unchanged, |options| {
         sql::machines(options);

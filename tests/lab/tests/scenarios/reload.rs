@@ -1,5 +1,7 @@
 //! Config updates of a running cluster with `kodo apply`: activated without a missed heartbeat, or
 //! refused without a change.
+//!
+//! Concerns: `commands/apply` `reload` `worker/src/reader`
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};
@@ -102,6 +104,7 @@ pub(crate) fn longest_silence(story: &Story, since: Mark) -> Duration {
 
 /// Changes of placement, timeouts and thresholds stop and move nothing.
 #[test]
+#[ignore = "uses the optimised image"]
 fn reload() {
     let story = begin(&[]);
     let active = story.serving(SOON);

@@ -1,4 +1,6 @@
 //! The request logs of a proxy, and of the nginx behind it, at rsyslog.
+//!
+//! Concerns: `syslog`
 
 use std::collections::BTreeSet;
 

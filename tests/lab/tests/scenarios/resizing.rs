@@ -1,4 +1,6 @@
 //! A pair grows to three nodes and shrinks again, while the lab's client sends requests.
+//!
+//! Concerns: `resize`
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! Pairs on disks that require TLS, operated from a host on their LAN: new keys and new addresses.
+//!
+//! Concerns: `commands/rotate` `api_certificates` `init/tls/src`
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};

@@ -1,4 +1,6 @@
 //! `kodo run`, jobs, durable directories and failed starts, with a shell script as the application.
+//!
+//! Concerns: `/runs` `commands/run` `svc/jobs` `volume/durable`
 
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command, Stdio};

@@ -2,6 +2,8 @@
 //! resources, and a compromised one that tries to leave its sandbox.
 //!
 //! The service is `src/bin/rogue.rs`, added to the image as a program of this host.
+//!
+//! Concerns: `helpers/svc` `sys/src/confine` `planned_move`
 
 use std::collections::BTreeSet;
 use std::process::Command;

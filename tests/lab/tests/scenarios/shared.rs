@@ -1,4 +1,6 @@
 //! Shared disks: reservations on the kernel's own iSCSI target, and heartbeats over a disk.
+//!
+//! Concerns: `volume/shared` `volume/heartbeat` `reservation`
 
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;

@@ -1,6 +1,7 @@
 //! keepalived in front of a server with its own configuration: the import does the old job.
+//!
+//! Concerns: `import/src/read/site` `pid1/files`
 
-use std::net::{SocketAddr, UdpSocket};
 use std::path::Path;
 use std::time::Duration;
 
@@ -13,48 +14,16 @@ use kodo_tests_lab::{Story, sites};
 const SOON: Duration = Duration::from_secs(60);
 const VIP: [u8; 4] = [192, 168, 0, 33];
 
-#[test]
-#[ignore = "long"]
-fn haproxy_for_tcp_and_http() {
-    does_its_old_job("haproxy", "haproxy.cfg", &[80]);
-}
-
+/// `namespaces::sites` has HAProxy and Unbound.
 #[test]
 #[ignore = "long"]
 fn nginx_with_tls() {
-    does_its_old_job("nginx", "nginx.conf", &[443]);
-}
-
-#[test]
-#[ignore = "long"]
-fn unbound() {
-    does_its_old_job("unbound", "unbound.conf", &[53]);
-}
-
-/// The answer to a request in the protocol of this port.
-fn answer(client: &Host, port: u16) -> String {
-    let lookup = || {
-        let (socket, mut answer) = (UdpSocket::bind("0.0.0.0:0")?, vec![0; 512]);
-        socket.set_read_timeout(Some(Duration::from_secs(2)))?;
-        socket.connect(SocketAddr::from((VIP, port)))?;
-        socket.send(b"id\x01\0\0\x01\0\0\0\0\0\0\x05store\x06office\x04test\0\0\x10\0\x01")?;
-        socket.recv(&mut answer).map(|_| answer)
-    };
-    let bytes = match port {
-        53 => client.enter(lookup).unwrap_or_default(),
-        80 => client.run(&mut curl("-im5 http://192.168.0.33/")).stdout,
-        _ => client.run(&mut curl("-im5 https://192.168.0.33/")).stdout,
-    };
-    String::from_utf8_lossy(&bytes).into_owned()
-}
-
-fn does_its_old_job(program: &str, configuration: &str, ports @ &[port]: &'static [u16; 1]) {
     if let Some(reason) = hosts::obstacle() {
         return kodo_tests_skip::skip(reason);
     }
-    let (cluster, configuration) = sites::import(program, configuration);
-    let cluster = cluster.serving(ports);
-    let story = Story::dark_from(cluster, sabotage::boot(cluster, program), |options| {
+    let (cluster, configuration) = sites::import("nginx", "nginx.conf");
+    let cluster = cluster.serving(&[443]);
+    let story = Story::dark_from(cluster, sabotage::boot(cluster, "nginx"), |options| {
         options.memory_mb = 320;
         options.probe.connect_only();
     });
@@ -65,10 +34,11 @@ fn does_its_old_job(program: &str, configuration: &str, ports @ &[port]: &'stati
     let story = story.up();
     let serves = |edition: &str| {
         story.waits(edition, SOON, |_| {
-            Some(answer(&client, port))
+            let answer = client.run(&mut curl("-im5 https://192.168.0.33/")).stdout;
+            Some(String::from_utf8_lossy(&answer).into_owned())
                 .filter(|text| text.contains(edition) && text.contains("store"))
         });
-        Echo::open(&client, (VIP, 143).into(), if port == 53 { 0 } else { 10 })
+        Echo::open(&client, (VIP, 143).into(), 10)
     };
     let (mut open, (active, standby)) = (serves("first"), story.roles(SOON));
 
@@ -84,11 +54,9 @@ fn does_its_old_job(program: &str, configuration: &str, ports @ &[port]: &'stati
     assert_eq!(Echo::working(&mut open), open.len());
     story.undisturbed(&active, before);
 
-    if program == "nginx" {
-        reports_its_certificate(&story, &configuration, &active);
-    }
+    reports_its_certificate(&story, &configuration, &active);
 
-    client.run(&mut curl(&format!("-m1 --interface {STOPS} 192.168.0.33:{port}")));
+    client.run(&mut curl(&format!("-m1 --interface {STOPS} 192.168.0.33:443")));
     story.served_by(&standby, SOON);
     serves("second");
 

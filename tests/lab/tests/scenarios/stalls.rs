@@ -1,4 +1,6 @@
 //! A node that stands still for a moment.
+//!
+//! Concerns: `pid1/stalls` `engine/resume`
 
 use std::time::Duration;
 

@@ -1,5 +1,7 @@
 //! Operators' orders on disk: they survive a loss of all power. Also disks that hang or are
 //! missing.
+//!
+//! Concerns: `state_partition` `engine/persist`
 
 use std::time::Duration;
 
@@ -79,6 +81,7 @@ fn rotate(story: &Story) {
 /// A move, a standby and maintenance survive a loss of all power. Later orders replace them, and
 /// survive the next loss. So does the cluster file that was applied, with its keys.
 #[test]
+#[ignore = "boots machines"]
 fn all_power_lost() {
     let story = Story::begin(DISKS);
     let (active, other) = story.roles(SOON);

@@ -1,5 +1,7 @@
 //! Images from Debian 12, the default of a file without `suite`. The examples, and so all other
 //! scenarios, use Debian 13.
+//!
+//! Concerns: `image/src/apt` `image/recipes` `image/examples`
 
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;

@@ -1,4 +1,6 @@
 //! A connection table of real size, and a proxy beside its balancers.
+//!
+//! Concerns: `helpers/balancer` `ipvs`
 
 use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::time::{Duration, Instant};

@@ -1,4 +1,6 @@
 //! Proxies for TCP, in front of real servers.
+//!
+//! Concerns: `features/proxy` `helpers/proxy`
 
 use std::process::Command;
 

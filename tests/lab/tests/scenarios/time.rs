@@ -1,4 +1,6 @@
 //! Nodes whose hardware clock is wrong, with chrony as time servers of which one is an hour ahead.
+//!
+//! Concerns: `sntp`
 
 use std::net::Ipv4Addr;
 use std::time::{Duration, UNIX_EPOCH};

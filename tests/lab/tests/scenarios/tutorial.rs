@@ -3,6 +3,8 @@
 //! In a `console` block, each line after `$ ` is a command for the shell, and the lines below it
 //! must appear in its output in that order. Numbers and spacing may differ, and `…` stands for any
 //! text. The command `kodo lab` keeps running, as in the reader's first terminal.
+//!
+//! Concerns: `docs/start/tutorial` `commands/init` `cli/src/output`
 
 use std::net::TcpListener;
 use std::os::unix::fs::symlink;

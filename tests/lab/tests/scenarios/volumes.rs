@@ -1,4 +1,6 @@
 //! A service whose records are on a mirrored volume, on the kernel's DRBD.
+//!
+//! Concerns: `helpers/volume` `engine/copies` `node/src/volumes` `resource/src/volume`
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt as _;
@@ -49,6 +51,7 @@ fn holds_back(story: &Story, node: &str) {
 /// The active node loses its power while a client writes. The other one serves every record that
 /// was acknowledged. The first one comes back and gets what was written since. Then it takes over.
 #[test]
+#[ignore = "boots machines"]
 fn acknowledged_records_survive() {
     let (story, active, heir) = pair(&[]);
     let first = story.port(&active);
@@ -95,7 +98,7 @@ fn node_that_was_replaced_in_a_stall_resets_at_once_and_loses_no_record() {
 #[test]
 #[ignore = "long"]
 fn records_survive_beside_the_previous_release() {
-    let old = kodo_tests_lab::released(crate::releases::PREVIOUS, cluster(&[]));
+    let old = kodo_tests_lab::previous_image(cluster(&[]));
     let story = Story::beside(cluster(&[]), &old, MEMORY_MB);
     let mut kept = BTreeSet::new();
     for base in [0, 2_000_000] {

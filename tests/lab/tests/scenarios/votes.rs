@@ -2,6 +2,8 @@
 //!
 //! The tests cut nodes off from each other, but not from clients. So a node stops answering only by
 //! its own decision, and recorded frames show whether it did so in time.
+//!
+//! Concerns: `engine/grants` `engine/views` `features/quorum`
 
 use std::time::Duration;
 
@@ -83,6 +85,7 @@ fn voter_and_active_lose_power() {
 }
 
 #[test]
+#[ignore = "boots machines"]
 fn witness_decides_a_split() {
     let story = Story::of(WITNESS);
     standby_is_alone(&story);

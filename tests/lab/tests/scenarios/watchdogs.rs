@@ -1,4 +1,6 @@
 //! The behaviour of each kind of watchdog, measured from outside, beside the node's own report.
+//!
+//! Concerns: `watchdog` `helpers/feeder`
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! A pair and its witness, a real `kodo witness` on a host on the LAN.
+//!
+//! Concerns: `witness`
 
 use std::time::Duration;
 

@@ -113,7 +113,9 @@ pub(super) const TWINS: Scenario = Scenario {
         expect(ends == 1, || format!("{ends} lives ended: {:?}", facts.ends))?;
         let mut alerts = story.alerts().iter();
         let named = alerts.any(|alert| alert.text.contains("two machines"));
-        expect(named, || "nobody spoke of a second machine".into())
+        expect(named, || "nobody spoke of a second machine".into())?;
+        let knows = story.alerts().iter().any(|alert| alert.text.contains("was there first"));
+        expect(knows, || "the newcomer did not say why it stays idle".into())
     },
 };
 

@@ -50,6 +50,7 @@ impl Drop for Daemon {
 }
 
 #[test]
+#[ignore = "needs root and BIRD"]
 fn bird_as_the_router_gets_the_chosen_routes_with_each_kind_of_session() {
     if !std::path::Path::new(BIRD).exists() {
         return kodo_tests_skip::skip("bird2 is not installed");

@@ -112,6 +112,7 @@ fn connect(client: &Namespace, server: &Namespace, to: &str) -> [TcpStream; 2] {
 
 /// The manual's tables, and overlapping lists of both families.
 #[test]
+#[ignore = "needs root and nftables"]
 fn nftables_accepts_the_rules() {
     let Some([node]) = namespaces::several() else { return };
     let blocks = include_str!("../../../../../docs/configure/filter.md").split("```toml\n").skip(1);
@@ -131,6 +132,7 @@ fn nftables_accepts_the_rules() {
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn deny_rule_follows_the_files_order_and_cuts_open_connections() {
     let Some(site @ Site { inside, outside, .. }) = &Site::new(FORWARD) else { return };
     let [mut infected, _server] = connect(inside, outside, "192.168.0.2:25");
@@ -152,6 +154,7 @@ fn deny_rule_follows_the_files_order_and_cuts_open_connections() {
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn tcp_passes_between_a_host_and_a_router_on_one_lan() {
     let Some(Site { inside, node, .. }) = &Site::new(&format!("{FORWARD}{SOURCE_NAT}")) else {
         return;
@@ -178,6 +181,7 @@ fn tcp_passes_between_a_host_and_a_router_on_one_lan() {
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn source_from_behind_an_inside_router_is_forged_on_the_outside() {
     let Some(site) = Site::new(FORWARD) else { return };
     site.outside.ip("address add 10.8.0.77/32 dev lo");
@@ -187,6 +191,7 @@ fn source_from_behind_an_inside_router_is_forged_on_the_outside() {
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn source_nat_keeps_low_ports_that_no_listener_has() {
     let udp = "[[balancer]]\nname = 'time'\nvip = 'outside'\naddress = '192.168.0.33'\nprotocol = 'udp'\nport = 123\nserver = [{ address = '10.1.0.21' }]\n";
     let Some(site) = Site::new(&format!("{udp}{FORWARD}{SOURCE_NAT}")) else { return };
@@ -205,6 +210,7 @@ fn source_nat_keeps_low_ports_that_no_listener_has() {
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn whole_address_and_other_protocols_are_translated() {
     let nat = "[[nat]]\nvip = 'outside'\naddress = '192.168.0.34'\nto = '10.1.0.22'\none_to_one = true\n\
         [[nat]]\nvip = 'outside'\nprotocols = ['esp']\nto = '10.1.0.21'\n";
@@ -223,6 +229,7 @@ fn whole_address_and_other_protocols_are_translated() {
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn changed_nat_ends_its_udp_flows_and_no_others() {
     let forward =
         |port, host| format!("[[nat]]\nvip = 'outside'\nudp = [{port}]\nto = '10.1.0.{host}'\n");
@@ -251,6 +258,7 @@ fn changed_nat_ends_its_udp_flows_and_no_others() {
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn mss_is_clamped_in_both_directions() {
     for (value, largest, balanced) in [("1200", 1200, 1200), ("'mtu'", 1360, 1460)] {
         let Some(site) =
@@ -275,6 +283,7 @@ fn mss_is_clamped_in_both_directions() {
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn answers_of_name_servers_reach_any_port_and_errors_of_real_servers_their_clients() {
     let Some(Site { inside, outside, node }) = &Site::new(FORWARD) else { return };
     inside.ip("address add 10.1.0.9/24 dev in");
@@ -297,6 +306,7 @@ fn answers_of_name_servers_reach_any_port_and_errors_of_real_servers_their_clien
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn drops_are_sampled_and_their_counters_survive_other_rules() {
     let Some(site @ Site { node, outside, .. }) = &Site::new(FORWARD) else { return };
     let (rules, group) = (

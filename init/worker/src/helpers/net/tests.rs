@@ -113,6 +113,7 @@ fn setting(path: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_port_gets_its_settings_addresses_and_routes() {
     in_new_network(|bench| {
         let wire = VethPair::new(&[]).unwrap();
@@ -138,6 +139,7 @@ fn a_port_gets_its_settings_addresses_and_routes() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn balancer_accepts_its_servers_answers_from_the_vip_and_opens_no_other_port() {
     in_new_network(|bench| {
         let wire = VethPair::new(&[]).unwrap();
@@ -153,6 +155,7 @@ fn balancer_accepts_its_servers_answers_from_the_vip_and_opens_no_other_port() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn the_gateway_of_a_later_port_does_not_replace_the_first() {
     in_new_network(|bench| {
         let wire = VethPair::new(&[]).unwrap();
@@ -164,6 +167,7 @@ fn the_gateway_of_a_later_port_does_not_replace_the_first() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn what_does_not_work_is_told_and_the_rest_is_done() {
     in_new_network(|bench| {
         // The loopback accepts no IPv6 gateway.
@@ -174,6 +178,7 @@ fn what_does_not_work_is_told_and_the_rest_is_done() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_vip_has_exactly_the_addresses_that_were_last_asked_for() {
     in_new_network(|bench| {
         let wire = VethPair::new(&[]).unwrap();
@@ -195,6 +200,7 @@ fn a_vip_has_exactly_the_addresses_that_were_last_asked_for() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn the_nodes_own_connections_come_from_a_vip_only_in_its_own_network() {
     in_new_network(|bench| {
         let wire = VethPair::new(&[]).unwrap();
@@ -219,6 +225,7 @@ fn the_nodes_own_connections_come_from_a_vip_only_in_its_own_network() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_new_lease_replaces_the_address_and_the_routes_of_the_old_one() {
     in_new_network(|bench| {
         let wire = VethPair::new(&[]).unwrap();
@@ -234,6 +241,7 @@ fn a_new_lease_replaces_the_address_and_the_routes_of_the_old_one() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_nic_that_is_gone_takes_no_address_and_carries_none() {
     in_new_network(|bench| {
         assert_eq!(bench.bind(0, 99, &[prefixed("192.168.0.33/32")]), Err(ActError::Absent));
@@ -251,6 +259,7 @@ fn a_nic_that_is_gone_takes_no_address_and_carries_none() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn an_address_is_behind_the_gate_for_as_long_as_it_is_bound() {
     in_new_network(|bench| {
         if let Err(error) = kodo_sys::gate::kernel_support() {

@@ -105,6 +105,7 @@ fn on_trial() -> Option<(Files, BootDisk)> {
 }
 
 #[test]
+#[ignore = "needs direct I/O"]
 fn a_confirmed_image_is_never_on_trial_again() {
     let Some((files, mut disk)) = on_trial() else { return };
     disk.confirm().unwrap();
@@ -115,6 +116,7 @@ fn a_confirmed_image_is_never_on_trial_again() {
 }
 
 #[test]
+#[ignore = "needs direct I/O"]
 fn an_image_that_hangs_is_rolled_back() {
     let Some((files, _)) = on_trial() else { return };
     for _ in 1..TRIES {
@@ -127,6 +129,7 @@ fn an_image_that_hangs_is_rolled_back() {
 }
 
 #[test]
+#[ignore = "needs direct I/O"]
 fn the_reason_of_a_rollback_survives_reboots_until_it_is_cleared() {
     for confirmed in [false, true] {
         let Some((files, mut disk)) = on_trial() else { return };
@@ -145,6 +148,7 @@ fn the_reason_of_a_rollback_survives_reboots_until_it_is_cleared() {
 }
 
 #[test]
+#[ignore = "needs direct I/O"]
 fn a_foreign_image_changes_nothing() {
     let Some((files, mut disk)) = on_trial() else { return };
     disk.confirm().unwrap();
@@ -155,6 +159,7 @@ fn a_foreign_image_changes_nothing() {
 }
 
 #[test]
+#[ignore = "needs direct I/O"]
 fn the_rollback_slot_is_kept_during_the_trial() {
     let Some((files, mut disk)) = on_trial() else { return };
     let before = files.content();
@@ -164,6 +169,7 @@ fn the_rollback_slot_is_kept_during_the_trial() {
 }
 
 #[test]
+#[ignore = "needs direct I/O"]
 fn a_second_upload_waits_for_the_first_one() {
     let Some((files, mut disk)) = Files::new() else { return };
     send_page(&mut disk, NOW, NEW, &KEY, 0).unwrap();
@@ -176,6 +182,7 @@ fn a_second_upload_waits_for_the_first_one() {
 }
 
 #[test]
+#[ignore = "needs direct I/O"]
 fn a_cleared_upload_is_not_booted() {
     let Some((files, mut disk)) = Files::new() else { return };
     send(&mut disk, NEW, &KEY).unwrap();
@@ -183,8 +190,32 @@ fn a_cleared_upload_is_not_booted() {
     assert_eq!(files.boot().0, OLD);
 }
 
+#[test]
+#[ignore = "needs direct I/O"]
+fn disk_of_an_earlier_release_takes_a_new_image() {
+    let mut releases = kodo_tests_released::all();
+    releases.retain(|release| release.disk.contains_key("kodo-a"));
+    assert!(!releases.is_empty());
+    for release in releases {
+        let Some((files, _)) = Files::new() else { return };
+        for name in ["a", "b", "boot"] {
+            release.disk[&format!("kodo-{name}")].write(files.path(name).as_ref()).unwrap();
+        }
+        let label = Label::read(&release.disk["kodo-a"].data[&0].to_vec()).expect(&release.commit);
+        let mut disk = files.open(&label.image).unwrap().unwrap();
+        assert_eq!((&*disk.state().slot, disk.state().trial), ("kodo-a", Trial::None));
+        send(&mut disk, NEW, &KEY).unwrap();
+        let mut disk = files.open(NEW).unwrap().unwrap();
+        assert_eq!((&*disk.state().slot, disk.state().trial), ("kodo-b", Trial::Running));
+        disk.confirm().unwrap();
+        let settings = fs::read(files.path("boot")).unwrap();
+        assert!(String::from_utf8_lossy(&settings).contains("good=b\nnext=\n"));
+    }
+}
+
 /// The previous release wrote the slot and these settings.
 #[test]
+#[ignore = "needs direct I/O"]
 fn an_upload_by_the_previous_release_is_tried_and_confirmed() {
     let Some((files, _)) = Files::new() else { return };
     fs::write(files.path("b"), image(NEW, &KEY)).unwrap();
@@ -196,6 +227,7 @@ fn an_upload_by_the_previous_release_is_tried_and_confirmed() {
 }
 
 #[test]
+#[ignore = "needs direct I/O"]
 fn another_disk_is_left_alone() {
     let Some((files, _)) = Files::new() else { return };
     assert!(files.open(NEW).unwrap().is_none());

@@ -209,6 +209,7 @@ pub(crate) mod tests {
     }
 
     #[test]
+    #[ignore = "needs direct I/O"]
     fn interrupted_write_keeps_the_previous_record() {
         let directory = tempfile::tempdir().unwrap();
         let Some(disk) = partition(&directory.path().join("state"), 6) else { return };
@@ -234,6 +235,7 @@ pub(crate) mod tests {
     }
 
     #[test]
+    #[ignore = "needs direct I/O"]
     fn record_of_an_earlier_release_is_read_also_after_a_downgrade() {
         let directory = tempfile::tempdir().unwrap();
         let Some(disk) = partition(&directory.path().join("state"), 1) else { return };

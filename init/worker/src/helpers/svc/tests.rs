@@ -191,6 +191,7 @@ fn said(heard: &[FromSvc]) -> Vec<&str> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_service_knows_why_it_runs_and_its_words_and_end_are_told() {
     if has_run_in_own_process() {
         return;
@@ -203,6 +204,7 @@ fn a_service_knows_why_it_runs_and_its_words_and_end_are_told() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn failed_update_of_port_restrictions_keeps_the_old_ones_and_starts_nothing() {
     if has_run_in_own_process() {
         return;
@@ -253,6 +255,7 @@ fn failed_update_of_port_restrictions_keeps_the_old_ones_and_starts_nothing() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_service_is_asked_to_end_by_the_signal_that_it_knows() {
     if has_run_in_own_process() {
         return;
@@ -273,6 +276,7 @@ fn a_service_is_asked_to_end_by_the_signal_that_it_knows() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_service_reads_its_files_again_when_it_is_asked_to() {
     if has_run_in_own_process() {
         return;
@@ -291,6 +295,7 @@ fn says(word: &str) -> impl Fn(&FromSvc) -> bool {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn service_that_is_not_ready_gets_no_reload_signal() {
     if has_run_in_own_process() {
         return;
@@ -314,6 +319,7 @@ fn service_that_is_not_ready_gets_no_reload_signal() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn kill_takes_a_whole_family_that_does_not_listen() {
     if has_run_in_own_process() {
         return;
@@ -337,6 +343,7 @@ fn kill_takes_a_whole_family_that_does_not_listen() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_service_that_left_something_behind_does_not_start_beside_it() {
     if has_run_in_own_process() {
         return;
@@ -351,6 +358,7 @@ fn a_service_that_left_something_behind_does_not_start_beside_it() {
 
 /// A tracer holds the killed process at its exit, as the sockets of a large service would.
 #[test]
+#[ignore = "needs root"]
 fn slow_exit_does_not_delay_the_end_of_a_kill_and_the_next_start_waits_for_it() {
     if has_run_in_own_process() {
         return;
@@ -383,6 +391,7 @@ fn slow_exit_does_not_delay_the_end_of_a_kill_and_the_next_start_waits_for_it() 
 }
 
 #[test]
+#[ignore = "needs root"]
 fn every_action_may_be_asked_twice() {
     if has_run_in_own_process() {
         return;
@@ -402,6 +411,7 @@ fn every_action_may_be_asked_twice() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_drill_kills_the_main_process_only() {
     if has_run_in_own_process() {
         return;
@@ -417,6 +427,7 @@ fn a_drill_kills_the_main_process_only() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_hook_runs_as_the_service_and_its_end_is_the_answer() {
     if has_run_in_own_process() {
         return;
@@ -442,6 +453,7 @@ fn a_hook_runs_as_the_service_and_its_end_is_the_answer() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_hook_that_hangs_dies_with_its_service_and_has_failed() {
     if has_run_in_own_process() {
         return;
@@ -474,6 +486,7 @@ fn speaker(bytes: &str) -> String {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn what_runs_an_agent_is_asked_on_its_channel() {
     if has_run_in_own_process() {
         return;
@@ -494,6 +507,7 @@ fn what_runs_an_agent_is_asked_on_its_channel() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn what_speaks_out_of_turn_is_not_heard_any_more() {
     if has_run_in_own_process() {
         return;
@@ -509,6 +523,7 @@ fn what_speaks_out_of_turn_is_not_heard_any_more() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_role_that_is_not_told_when_it_ends_has_failed() {
     if has_run_in_own_process() {
         return;
@@ -530,6 +545,7 @@ const READY: &str = r#"perl -MSocket -e 'socket(S, AF_UNIX, SOCK_DGRAM, 0);
     sleep 1000'"#;
 
 #[test]
+#[ignore = "needs root"]
 fn a_start_is_over_when_the_main_process_itself_says_so() {
     if has_run_in_own_process() {
         return;
@@ -571,6 +587,7 @@ fn answers(token: u32, wanted: Result<i16, ProbeError>) -> impl Fn(&FromSvc) -> 
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_program_beside_a_service_says_whether_it_is_well() {
     if has_run_in_own_process() {
         return;
@@ -587,6 +604,7 @@ fn a_program_beside_a_service_says_whether_it_is_well() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_program_that_hangs_gives_way_to_the_next_one() {
     if has_run_in_own_process() {
         return;
@@ -609,6 +627,7 @@ fn a_program_that_hangs_gives_way_to_the_next_one() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn what_runs_before_a_service_is_asked_to_end_has_its_time() {
     if has_run_in_own_process() {
         return;

@@ -145,6 +145,7 @@ mod tests {
     use crate::helpers::volume::format::tests::Image;
 
     #[test]
+    #[ignore = "needs e2fsprogs and xfsprogs"]
     fn failed_check_reports_the_finding_and_not_the_advice() {
         let Some(image) = Image::formatted(FileSystem::Ext4) else { return };
         assert_eq!(check(image.path(), Duration::MAX), Ok(None));

@@ -119,6 +119,7 @@ mod tests {
     use crate::helpers::volume::format::tests::Image;
 
     #[test]
+    #[ignore = "needs e2fsprogs and xfsprogs"]
     fn file_system_with_an_erased_start_gets_no_heartbeats() {
         let Some(image) = Image::formatted(FileSystem::Ext4) else { return };
         image.write(0, &vec![0; 1 << 20]);

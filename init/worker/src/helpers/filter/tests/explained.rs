@@ -35,6 +35,7 @@ fn encode(protocol: u8, from: SocketAddrV4, to: SocketAddrV4, identifier: u16) -
 }
 
 #[test]
+#[ignore = "needs root and nftables"]
 fn explanations_agree_with_nftables() {
     let Some(site @ Site { node, outside, inside }) = &Site::new(TABLES) else { return };
     for command in [

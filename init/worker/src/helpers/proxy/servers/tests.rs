@@ -193,6 +193,7 @@ fn is_open(mut client: &TcpStream) -> bool {
 }
 
 #[test]
+#[ignore = "needs root and HAProxy"]
 fn former_server_loses_its_clients_in_old_workers_and_among_backup_servers() {
     let Some(mut site) = Site::start("") else { return };
     let old = site.client(1);
@@ -207,6 +208,7 @@ fn former_server_loses_its_clients_in_old_workers_and_among_backup_servers() {
 }
 
 #[test]
+#[ignore = "needs root and HAProxy"]
 fn reload_keeps_states_and_drains_and_a_drain_needs_none() {
     let Some(mut site) = Site::start("failover = \"keep\"") else { return };
     let kept = site.client(1);
@@ -225,6 +227,7 @@ fn reload_keeps_states_and_drains_and_a_drain_needs_none() {
 }
 
 #[test]
+#[ignore = "needs root and HAProxy"]
 fn clients_stay_on_the_backup_server_until_that_fails() {
     let Some(mut site) = Site::start("failover = \"stay\"") else { return };
     let first = site.client(1);
@@ -245,6 +248,7 @@ fn clients_stay_on_the_backup_server_until_that_fails() {
 }
 
 #[test]
+#[ignore = "needs root and HAProxy"]
 fn route_is_unserved_only_when_all_its_servers_fail() {
     let Some(mut site) = Site::start("") else { return };
     for (failing, count) in [(0, 0), (0b1110, 1), (0b0110, 0)] {

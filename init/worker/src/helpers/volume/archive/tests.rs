@@ -135,6 +135,7 @@ fn import(root: &Path, archive: &[u8]) -> Result<(), String> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn files_modes_and_owners_survive_in_both_directions() {
     let Some(original) = volume() else { return };
     let expected = listing(original.path());
@@ -180,6 +181,7 @@ fn with_long_name() -> Vec<u8> {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn bad_archive_changes_nothing() {
     let Some(volume) = volume() else { return };
     let before = listing(volume.path());
@@ -239,6 +241,7 @@ fn file_that_shrinks_during_an_export_is_reported_and_the_archive_is_well_formed
 }
 
 #[test]
+#[ignore = "needs root"]
 fn interrupted_replacement_is_finished_from_every_step() {
     if !kodo_tests_skip::require_root() {
         return;
@@ -263,6 +266,7 @@ fn interrupted_replacement_is_finished_from_every_step() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn staging_directory_of_a_service_is_no_evidence() {
     if !kodo_tests_skip::require_root() {
         return;

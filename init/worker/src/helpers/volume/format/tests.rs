@@ -57,6 +57,7 @@ impl Image {
 }
 
 #[test]
+#[ignore = "needs e2fsprogs and xfsprogs"]
 fn file_system_is_created_once_with_4k_sectors() {
     for kind in KINDS {
         let Some(image) = Image::formatted(kind) else { return };
@@ -69,12 +70,14 @@ fn file_system_is_created_once_with_4k_sectors() {
 }
 
 #[test]
+#[ignore = "needs e2fsprogs and xfsprogs"]
 fn zeroes_without_a_mark_are_not_formatted() {
     let Some(image) = Image::new(SIZE) else { return };
     assert_eq!(image.ensure(FileSystem::Ext4), (false, false));
 }
 
 #[test]
+#[ignore = "needs e2fsprogs and xfsprogs"]
 fn overwritten_start_is_damage_and_never_formatted() {
     for kind in KINDS {
         for (byte, length) in [(0, 5120), (0, 1 << 20), (0, 10 << 20), (0x5a, 1 << 20)] {
@@ -89,6 +92,7 @@ fn overwritten_start_is_damage_and_never_formatted() {
 
 /// Release 96f91c0 formatted the whole device with the defaults, and left no mark.
 #[test]
+#[ignore = "needs e2fsprogs and xfsprogs"]
 fn volume_of_an_older_release_opens_and_is_protected() {
     let commands: [(_, _, &[&str]); 2] = [
         (FileSystem::Ext4, "usr/sbin/mke2fs", &["-q", "-F", "-t", "ext4", "-E", "nodiscard"]),
@@ -107,6 +111,7 @@ fn volume_of_an_older_release_opens_and_is_protected() {
 }
 
 #[test]
+#[ignore = "needs e2fsprogs and xfsprogs"]
 fn rewritten_superblock_does_not_hide_damage() {
     for kind in KINDS {
         let Some(image) = Image::formatted(kind) else { return };
@@ -116,6 +121,7 @@ fn rewritten_superblock_does_not_hide_damage() {
 }
 
 #[test]
+#[ignore = "needs e2fsprogs and xfsprogs"]
 fn interrupted_mkfs_is_repeated() {
     for kind in KINDS {
         let Some(image) = Image::new(SIZE) else { return };
@@ -129,6 +135,7 @@ fn interrupted_mkfs_is_repeated() {
 }
 
 #[test]
+#[ignore = "needs e2fsprogs and xfsprogs"]
 fn stale_mark_does_not_format_a_complete_file_system() {
     let Some(image) = Image::formatted(FileSystem::Ext4) else { return };
     image.disk.write_around(mark_offset(SIZE), &Page::of(UNFINISHED)).unwrap();
@@ -138,6 +145,7 @@ fn stale_mark_does_not_format_a_complete_file_system() {
 }
 
 #[test]
+#[ignore = "needs e2fsprogs and xfsprogs"]
 fn file_that_looks_like_the_mark_is_left_alone() {
     let Some(image) = Image::new(SIZE) else { return };
     mkfs(image.path(), FileSystem::Ext4, SIZE).unwrap();
@@ -149,6 +157,7 @@ fn file_that_looks_like_the_mark_is_left_alone() {
 }
 
 #[test]
+#[ignore = "needs e2fsprogs and xfsprogs"]
 fn other_contents_are_refused() {
     let Some(image) = Image::formatted(FileSystem::Xfs) else { return };
     let refused = ensure(image.path(), FileSystem::Ext4, |_| panic!("formatted")).unwrap_err();
@@ -160,6 +169,7 @@ fn other_contents_are_refused() {
 
 /// A sparse file of 17 TiB needs a file system that allows it.
 #[test]
+#[ignore = "needs direct I/O"]
 fn volume_beyond_16_tib_is_examined() {
     const LARGE: u64 = 17 << 40;
     let Ok(file) = NamedTempFile::new_in("/dev/shm") else {

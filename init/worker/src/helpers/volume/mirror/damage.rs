@@ -120,6 +120,7 @@ mod tests {
     use crate::helpers::volume::format::tests::Image;
 
     #[test]
+    #[ignore = "needs e2fsprogs and xfsprogs"]
     fn erased_replica_is_rebuilt_unless_it_has_the_newest_writes() {
         let Some(image) = Image::formatted(FileSystem::Ext4) else { return };
         let verdicts = || {
@@ -134,6 +135,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs e2fsprogs and xfsprogs"]
     fn replica_with_lvm_is_not_invalidated() {
         let Some(image) = Image::new(8 << 20) else { return };
         image.write(512, b"LABELONE");
@@ -142,6 +144,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs e2fsprogs and xfsprogs"]
     fn disk_with_larger_sectors_than_the_file_system_is_refused() {
         let Some(image) = Image::formatted(FileSystem::Xfs) else { return };
         let metadata = Metadata { alone: false, new: false, consistent: true, size: 400 << 20 };

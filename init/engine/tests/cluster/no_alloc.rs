@@ -2,16 +2,14 @@
 //! eventful incarnation.
 #![allow(unsafe_code, reason = "a global allocator cannot be written without it")]
 
-#[path = "cluster/world/mod.rs"]
-mod world;
-
 use std::alloc::{GlobalAlloc, Layout, System};
 use std::cell::Cell;
 
 use kodo_engine::config::SplitBrain;
 use kodo_engine::surface::{Command, Report};
 use kodo_engine::{Key, NodeId};
-use world::{A, ALL, B, CROSSOVER, LAN, VIP, WEB, WWW, World, ms, pair};
+
+use crate::world::{A, ALL, B, CROSSOVER, LAN, VIP, WEB, WWW, World, ms, pair};
 
 struct Counting;
 

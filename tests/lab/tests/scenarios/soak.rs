@@ -156,7 +156,7 @@ impl Soak<'_> {
 }
 
 #[test]
-#[ignore = "a part of its own"]
+#[ignore = "long, under load"]
 fn pair_under_load_has_outages_and_alerts_only_for_its_faults() {
     if let Some(reason) = hosts::obstacle() {
         return kodo_tests_skip::skip(reason);

@@ -1,7 +1,5 @@
 //! Each feature of `[[proxy]]`, with the real HAProxy and curl.
 
-#![expect(clippy::unwrap_used, reason = "a test that panics has failed")]
-
 mod acme;
 mod databases;
 mod site;
@@ -19,6 +17,7 @@ fn has(answer: &str, line: &str) {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn the_first_matching_route_is_used() {
     let site = Site::with(
         &[
@@ -38,6 +37,7 @@ fn the_first_matching_route_is_used() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn redirects_keep_the_path_unless_they_have_one() {
     let site = Site::with(
         &[
@@ -54,6 +54,7 @@ fn redirects_keep_the_path_unless_they_have_one() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn headers_are_set_and_removed_and_their_text_stays_text() {
     let text = r#"a "b" 'c' #d $HOME ${KODO_NODE} %[src] \n é"#;
     let site = Site::with(&format!(
@@ -77,6 +78,7 @@ fn headers_are_set_and_removed_and_their_text_stays_text() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn every_text_is_refused_or_accepted_by_haproxy() {
     let site = Site::new();
     let mut accepted = 0;
@@ -110,6 +112,7 @@ fn every_text_is_refused_or_accepted_by_haproxy() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn a_location_that_names_a_server_leads_to_the_proxy() {
     let mut site = Site::new();
     site.certificate("shop.test");
@@ -127,6 +130,7 @@ fn a_location_that_names_a_server_leads_to_the_proxy() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn each_name_gets_its_certificate_and_http2() {
     let mut site = Site::new();
     site.certificate("one.test");
@@ -143,6 +147,7 @@ fn each_name_gets_its_certificate_and_http2() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn a_certificate_with_another_key_is_refused() {
     let site = Site::new();
     let part = |name: &str, label: &str| {
@@ -161,6 +166,7 @@ fn a_certificate_with_another_key_is_refused() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn weights_health_checks_and_the_emergency_server() {
     let site = Site::with(&format!(
         "{}weight = 3\n{}[proxy.route.probe]\npath = \"/health\"\nhost = \"in.test\"\nbody = \"in.test\"\ninterval = \"100ms\"\n",
@@ -176,6 +182,7 @@ fn weights_health_checks_and_the_emergency_server() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn sticky_client_uses_an_emergency_server_without_a_health_page_and_then_returns() {
     let keys = "emergency = \"192.168.0.99:8080\"\nsticky = \"20min\"";
     let probe = "[proxy.route.probe]\npath = \"/health\"\ninterval = \"100ms\"\n";
@@ -187,6 +194,7 @@ fn sticky_client_uses_an_emergency_server_without_a_health_page_and_then_returns
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn max_body_holds_for_a_streamed_http2_upload() {
     let mut site = Site::new();
     site.certificate("shop.test");
@@ -200,6 +208,7 @@ fn max_body_holds_for_a_streamed_http2_upload() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn tls_server_gets_the_name_that_the_client_asked_for() {
     let mut site = Site::new();
     site.certificate("shop.test");
@@ -221,6 +230,7 @@ fn tls_server_gets_the_name_that_the_client_asked_for() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn each_kind_of_affinity_keeps_a_client_on_its_server() {
     for (by, url, option) in [
         ("address", "/", "--interface 127.0.0.@"),
@@ -240,6 +250,7 @@ fn each_kind_of_affinity_keeps_a_client_on_its_server() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn a_cookie_is_learned_from_the_server_that_sets_it() {
     let site = Site::with(&route("sticky = \"1min\"\nsticky_by = \"cookie ID\"", "ab"));
     let first = site.who("/", &["-H", "X-Answer: Set-Cookie: ID=42; Path=/"]);
@@ -248,6 +259,7 @@ fn a_cookie_is_learned_from_the_server_that_sets_it() {
 }
 
 #[test]
+#[ignore = "needs HAProxy"]
 fn limits_timeouts_and_strict_checks() {
     let site = Site::with(&format!(
         "methods = [\"GET\", \"POST\"]\nmax_body = \"1K\"\nmax_url = 40\nclient_timeout = \"2s\"\n{}{}",

@@ -102,6 +102,7 @@ impl Named<'_> {
 }
 
 #[test]
+#[ignore = "needs root, nftables and iptables"]
 fn every_difference_in_the_kernel_is_in_the_report() {
     let has_tools = ["nft", "iptables-restore"]
         .iter()

@@ -4,8 +4,8 @@ use std::process::{Command, Stdio};
 
 use kodo_image::root::Built;
 
-use crate::PASSWORD;
-use crate::node::{Node, example, wait_for};
+use super::PASSWORD;
+use super::node::{Node, example, wait_for};
 
 const PREPARE: &str = "/usr/bin/prepare-database";
 const CHECK: &str = "/usr/bin/check-database";
@@ -35,6 +35,7 @@ fn stop(node: &mut Node) {
 }
 
 #[test]
+#[ignore = "needs root and apt"]
 fn mariadb_recovers_and_counts_as_alive_under_overload() {
     let Some(root) = example("mariadb.toml", "mariadb") else { return };
     let mut node = Node::start(&root, &[], |_| {});
@@ -59,6 +60,7 @@ fn mariadb_recovers_and_counts_as_alive_under_overload() {
 }
 
 #[test]
+#[ignore = "needs root and apt"]
 fn mariadb_changes_the_password_and_never_replaces_a_database() {
     let Some(root) = example("mariadb.toml", "mariadb") else { return };
     let mut node = Node::start(&root, &[], |_| {});

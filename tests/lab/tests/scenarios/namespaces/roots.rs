@@ -1,8 +1,6 @@
 //! Runs services' roots without a node: started as a node starts them, in a separate network
 //! namespace. This shows files that the reduction of a root removed by mistake, before any machine
 //! boots.
-//!
-//! Needs root and Debian's package client. Without root, the tests print that and pass.
 
 use std::fs::File;
 use std::io::{Read, Write};
@@ -30,8 +28,8 @@ const LOOK_AGAIN: Duration = Duration::from_millis(50);
 
 /// A running service. It is the first process of its PID namespace, so it and all its children end
 /// with the test in any case.
-struct Running {
-    main: Child,
+pub(super) struct Running {
+    pub(super) main: Child,
     words: File,
 }
 
@@ -63,13 +61,18 @@ impl Drop for Running {
 /// Writes a root to a directory and starts its command as a node does, in a separate network
 /// namespace.
 fn start(dir: &Path, wanted: &root::Wanted, built: &root::Built) -> Running {
+    process::new_network().expect("a network of its own");
+    let up = Command::new("ip").args(["link", "set", "lo", "up"]).status();
+    assert!(up.expect("ip, of iproute2").success());
+    start_here(dir, wanted, built)
+}
+
+/// The same in the network namespace of this thread.
+pub(super) fn start_here(dir: &Path, wanted: &root::Wanted, built: &root::Built) -> Running {
     let at = dir.join("root");
     std::fs::create_dir(&at).expect("a directory");
     std::fs::set_permissions(dir, std::fs::Permissions::from_mode(0o755)).expect("its mode");
     brought::lay_out(&built.tree, &at);
-    process::new_network().expect("a network of its own");
-    let up = Command::new("ip").args(["link", "set", "lo", "up"]).status();
-    assert!(up.expect("ip, of iproute2").success());
     let launch = &built.launch;
     let identity = launch.identity.as_ref();
     let identity = identity.map_or(Identity::alone(USER), |who| Identity {
@@ -120,7 +123,12 @@ fn serve(service: &str, prepare: impl FnOnce(&Path)) -> Option<String> {
     }
     let dir = tempfile::tempdir().expect("a directory");
     prepare(dir.path());
-    let (wanted, built) = brought::build(&brought::pair_with(dir.path(), service));
+    let file = brought::pair_with(dir.path(), service);
+    // This program contains the example's key, and is a service too.
+    let key: String = (1..=32).map(|n| format!("{:02x}", 7 * n)).collect();
+    let text = std::fs::read_to_string(&file).expect("the cluster file");
+    std::fs::write(&file, text.replace(crate::reload::OLD_KEY, &key)).expect("written");
+    let (wanted, built) = brought::build(&file);
     println!(
         "{service:?}: {} in {} files",
         report::size(built.tree.size()),
@@ -158,16 +166,19 @@ fn recipe(name: &str) {
 }
 
 #[test]
+#[ignore = "needs root and apt"]
 fn apache_serves() {
     recipe("apache");
 }
 
 #[test]
+#[ignore = "needs root and apt"]
 fn nginx_serves() {
     recipe("nginx");
 }
 
 #[test]
+#[ignore = "needs root and apt"]
 fn haproxy_serves() {
     recipe("haproxy");
 }
@@ -205,6 +216,7 @@ fn agent(service: &str, actions: &str) -> Option<String> {
 }
 
 #[test]
+#[ignore = "needs root and apt"]
 fn the_dummy_agent_runs() {
     let actions = "monitor start monitor stop monitor validate-all";
     if let Some(said) = agent("recipe = \"ocf-dummy\"\n", actions) {
@@ -219,6 +231,7 @@ fn the_dummy_agent_runs() {
 }
 
 #[test]
+#[ignore = "needs root and apt"]
 fn the_apache_agent_runs() {
     let actions = "start monitor stop";
     if let Some(said) = agent("recipe = \"ocf-apache\"\n", actions) {
@@ -230,7 +243,7 @@ fn the_apache_agent_runs() {
 
 /// Not a test, but the service that [`a_program_serves`] runs.
 #[test]
-#[ignore = "serves until it is killed"]
+#[ignore = "a part of another test"]
 fn serves() {
     let listener = std::net::TcpListener::bind(("0.0.0.0", PORT)).expect("the port");
     for stream in listener.incoming() {
@@ -246,8 +259,9 @@ fn serves() {
 /// A dynamically linked program of this host, with only its libraries and its files: this test
 /// itself.
 #[test]
+#[ignore = "needs root and apt"]
 fn a_program_serves() {
-    let service = "program = \"bin/server\"\narguments = [\"--ignored\", \"--exact\", \"serves\"]\n\
+    let service = "program = \"bin/server\"\narguments = [\"--ignored\", \"--exact\", \"namespaces::roots::serves\"]\n\
                    files = \"site\"\nfiles_at = \"/site\"\n";
     let answer = serve(service, |dir| {
         for directory in ["bin", "site"] {
@@ -263,6 +277,7 @@ fn a_program_serves() {
 }
 
 #[test]
+#[ignore = "needs root and apt"]
 fn a_container_image_serves() {
     if Command::new("umoci").arg("--version").output().is_err() {
         kodo_tests_skip::skip("needs umoci");

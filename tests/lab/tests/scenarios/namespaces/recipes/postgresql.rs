@@ -5,8 +5,8 @@ use std::process::{Command, Stdio};
 use kodo_config::cluster::Agent;
 use kodo_image::root::Built;
 
-use crate::PASSWORD;
-use crate::node::{Node, example, wait_for};
+use super::PASSWORD;
+use super::node::{Node, example, wait_for};
 
 /// Exit statuses of an OCF monitor.
 const RUNNING: &str = "0";
@@ -134,6 +134,7 @@ impl Pair {
 }
 
 #[test]
+#[ignore = "needs root and apt"]
 fn diskless_database_survives_too_many_clients() {
     let Some(mut pair) = Pair::start() else { return };
     let crowd = Crowd::at(HOSTS[0]);
@@ -143,6 +144,7 @@ fn diskless_database_survives_too_many_clients() {
 }
 
 #[test]
+#[ignore = "needs root and apt"]
 fn diskless_database_survives_running_out_of_memory() {
     let Some(mut pair) = Pair::start() else { return };
     let insert = "insert into bulk select repeat('x', 1000) from generate_series(1, 100000)";
@@ -165,6 +167,7 @@ fn diskless_database_survives_running_out_of_memory() {
 
 /// A primary that does not list the standby is misleading evidence if it has another database.
 #[test]
+#[ignore = "needs root and apt"]
 fn standby_keeps_its_data_from_an_unrelated_primary() {
     let Some(mut pair) = Pair::start() else { return };
     let hide = "/usr/lib/postgresql/*/bin/pg_ctl stop -s -m fast -D /dev/shm/postgresql";
@@ -195,6 +198,7 @@ fn stop(node: &mut Node) {
 }
 
 #[test]
+#[ignore = "needs root and apt"]
 fn volume_recipe_takes_an_ordinary_database() {
     let Some(root) = example("database.toml", "psql") else { return };
     let mut node = Node::start(&root, &[], |root| {
@@ -237,13 +241,14 @@ fn volume_recipe_takes_an_ordinary_database() {
 /// The dump is of PostgreSQL 15, made by a Shift-JIS client, and goes to a new server with version 17.
 /// The clients of Debian 12 cannot back up a newer server.
 #[test]
+#[ignore = "needs root and apt"]
 fn volume_recipe_restores_a_real_dump() {
     /// In Shift-JIS its first character ends with the byte of a backslash.
     const WORD: &str = "表示ソフト";
     // The network namespace of `example` reaches no mirror.
     let (file, text) = (
         tempfile::NamedTempFile::new().unwrap(),
-        include_str!("../../../../image/examples/database.toml"),
+        include_str!("../../../../../../image/examples/database.toml"),
     );
     std::fs::write(&file, text.replace("debian = [\"postgresql-17\"]", "")).unwrap();
     let former = kodo_tests_lab::brought::build(file.path());
@@ -283,6 +288,7 @@ fn volume_recipe_restores_a_real_dump() {
 }
 
 #[test]
+#[ignore = "needs root and apt"]
 fn volume_recipe_changes_the_password_and_never_replaces_a_database() {
     let Some(root) = example("database.toml", "psql") else { return };
     let mut node = Node::start(&root, &[], |_| {});

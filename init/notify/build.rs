@@ -1,0 +1,5 @@
+//! Links the program statically.
+
+fn main() {
+    kodo_program::link::statically();
+}

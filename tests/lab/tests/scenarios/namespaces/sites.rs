@@ -1,0 +1,82 @@
+//! keepalived in front of a server with its own configuration: the imported service does the old job,
+//! and reloads its configuration.
+
+use std::net::{SocketAddr, UdpSocket};
+use std::time::{Duration, Instant};
+
+use kodo_sys::process::{self, Send};
+use kodo_tests_lab::hosts::{self, Host};
+use kodo_tests_lab::site::curl;
+use kodo_tests_lab::traffic::{Echo, echo_server, web_server};
+use kodo_tests_lab::{brought, sites};
+use kodo_tests_receivers::until;
+
+use super::roots;
+
+const VIP: [u8; 4] = [192, 168, 0, 33];
+
+#[test]
+#[ignore = "needs root and apt"]
+fn haproxy_for_tcp_and_http() {
+    let page = |client: &Host| client.run(&mut curl("-im5 http://192.168.0.33/")).stdout;
+    does_its_old_job("haproxy", "haproxy.cfg", Send::User2, 10, page);
+}
+
+#[test]
+#[ignore = "needs root and apt"]
+fn unbound() {
+    let lookup = || {
+        let socket = UdpSocket::bind("0.0.0.0:0")?;
+        socket.set_read_timeout(Some(Duration::from_secs(2)))?;
+        socket.connect(SocketAddr::from((VIP, 53)))?;
+        socket.send(b"id\x01\0\0\x01\0\0\0\0\0\0\x05store\x06office\x04test\0\0\x10\0\x01")?;
+        let mut answer = vec![0; 512];
+        socket.recv(&mut answer).map(|_| answer)
+    };
+    let record = |client: &Host| client.enter(lookup).unwrap_or_default();
+    does_its_old_job("unbound", "unbound.conf", Send::HangUp, 0, record);
+}
+
+/// So many `connections` to the mail server must outlast the reload.
+fn does_its_old_job(
+    program: &str,
+    configuration: &str,
+    reload: Send,
+    connections: usize,
+    answer: impl Fn(&Host) -> Vec<u8> + Sync,
+) {
+    if let Some(reason) = hosts::obstacle() {
+        return kodo_tests_skip::skip(reason);
+    }
+    let (cluster, _) = sites::import(program, configuration);
+    let home = tempfile::tempdir().expect("a directory");
+    let (wanted, built) = brought::build(&brought::file_of(home.path(), cluster));
+    let node = Host::alone();
+    let store = Host::alone();
+    node.link(&store, "lan");
+    node.ip("address add 192.168.0.33/24 dev lan");
+    store.ip("address add 192.168.0.41/24 dev lan");
+    let _servers = [web_server(&store, 80, "store"), echo_server(&store, 143, "store")];
+    node.enter(|| {
+        let service = roots::start_here(home.path(), &wanted, &built);
+        let serves = |edition: &str| {
+            let text = String::from_utf8_lossy(&answer(&store)).into_owned();
+            (text.contains(edition) && text.contains("store")).then_some(()).ok_or(text)
+        };
+        until(|| serves("first"));
+        let mut open = Echo::open(&store, (VIP, 143).into(), connections);
+        let file = home.path().join(format!("root/etc/{program}/{configuration}"));
+        let text = std::fs::read_to_string(&file).expect("the configuration");
+        std::fs::write(file, text.replace("first", "second")).expect("written");
+        // HAProxy ignores the signal for a moment after its start.
+        let mut next_signal = Instant::now();
+        until(|| {
+            if Instant::now() >= next_signal {
+                process::signal(&service.main.pidfd, reload).expect("it runs");
+                next_signal += Duration::from_secs(3);
+            }
+            serves("second")
+        });
+        assert_eq!(Echo::working(&mut open), connections);
+    });
+}
