@@ -177,40 +177,29 @@ fn prepare(args: &Args, common: Common) -> (Suite, Vec<Outcome>) {
 }
 
 /// Most tests wait, so compilers and computations run beside them at the lowest priority. Machines
-/// boot only after the compilers have ended.
+/// boot only afterwards: beside any computation, one guest can run at half the speed of the other.
 fn in_order(run: &Run, chosen: &[Chosen]) -> Vec<Outcome> {
     let in_turn = |is_meant: fn(&Part) -> bool| -> Vec<Outcome> {
         let parts = chosen.iter().filter(|chosen| is_meant(chosen.part));
         parts.map(|chosen| step(chosen.part.name, || run.part(chosen))).collect()
     };
-    let mut outcomes = beside(
-        || in_turn(|part| !part.has_images() && !part.only_computes()),
-        || {
-            let computed = in_turn(|part| part.only_computes() && part.tier == Tier::Cargo);
-            computed.into_iter().chain(programs(chosen)).collect()
-        },
-    );
-    outcomes.extend(beside(
-        || in_turn(Part::has_images),
-        || in_turn(|part| part.only_computes() && part.tier != Tier::Cargo),
-    ));
+    let mut outcomes = Vec::new();
+    std::thread::scope(|scope| {
+        let background = [
+            scope.spawn(|| at_lowest_priority(|| programs(chosen))),
+            scope.spawn(|| at_lowest_priority(|| in_turn(Part::only_computes))),
+        ];
+        outcomes.extend(in_turn(|part| !part.has_images() && !part.only_computes()));
+        outcomes.extend(background.into_iter().flat_map(|it| it.join().expect("no panic")));
+    });
+    outcomes.extend(in_turn(Part::has_images));
     outcomes
 }
 
-fn beside(
-    foreground: impl FnOnce() -> Vec<Outcome>,
-    background: impl FnOnce() -> Vec<Outcome> + Send,
-) -> Vec<Outcome> {
-    std::thread::scope(|scope| {
-        let background = scope.spawn(|| {
-            // On Linux this affects only the calling thread, and the programs that it starts.
-            let _ = rustix::process::nice(19);
-            background()
-        });
-        let mut outcomes = foreground();
-        outcomes.extend(background.join().expect("no panic"));
-        outcomes
-    })
+/// On Linux this affects only the calling thread, and the programs that it starts.
+fn at_lowest_priority<T>(work: impl FnOnce() -> T) -> T {
+    let _ = rustix::process::nice(19);
+    work()
 }
 
 /// Builds the programs that the chosen scenarios need, besides those of `cargo build`.
