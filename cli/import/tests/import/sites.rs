@@ -59,10 +59,9 @@ fn haproxy_keeps_every_line_that_works_on_a_node() {
         [HAPROXY, &text].map(|source| kodo_import::unfit_haproxy_lines(source).len()),
         [3, 0]
     );
-    has(
-        &tables(&text_of(&files), "service").concat(),
-        &["recipe=haproxy", "other_ports=[80, 3306]", "mode=everywhere", "interval=3s", "fall=4"],
-    );
+    let service = tables(&text_of(&files), "service").concat();
+    has(&service, &["recipe=haproxy", "other_ports=[80, 3306]", "mode=everywhere"]);
+    has(&service, &["interval=3s", "fall=4", "open_files=1048576"]);
 }
 
 #[test]

@@ -48,7 +48,10 @@ fn does_its_old_job(
     if let Some(reason) = hosts::obstacle() {
         return kodo_tests_skip::skip(reason);
     }
-    let (cluster, _) = sites::import(program, configuration);
+    let (cluster, imported) = sites::import(program, configuration);
+    // A namespace has this host's limit of open files, not that of a node.
+    let text = std::fs::read_to_string(&imported).expect("the configuration");
+    std::fs::write(imported, text.replace("maxconn 40000", "maxconn 1500")).expect("written");
     let home = tempfile::tempdir().expect("a directory");
     let (wanted, built) = brought::build(&brought::file_of(home.path(), cluster));
     let node = Host::alone();
