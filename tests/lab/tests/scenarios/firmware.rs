@@ -12,7 +12,7 @@ const GLOBAL: u128 = 0x8c2b_0398_e000_0daa_11d2_93ca_8be4_df61;
 pub(crate) enum Firmware {
     Bios,
     Uefi,
-    /// UEFI with iPXE in the ROM of the NIC.
+    /// UEFI that starts iPXE. Since Debian 13, the ROM of QEMU's NIC has iPXE only for BIOS.
     UefiWithIpxe,
     /// UEFI whose boot entry passes options to the disk's loader.
     UefiWithOptions,
@@ -29,7 +29,11 @@ impl Firmware {
         let file = directory.join("variables");
         let variables = match self {
             Firmware::Bios => return,
-            Firmware::Uefi | Firmware::UefiWithIpxe => store(&[]),
+            Firmware::Uefi => store(&[]),
+            Firmware::UefiWithIpxe => {
+                qemu.args(["-kernel", "/usr/lib/ipxe/ipxe.efi"]);
+                store(&[])
+            }
             Firmware::UefiWithOptions => boot_entry(),
             Firmware::UefiAgain => std::fs::read(&file).expect("variables"),
             Firmware::SecureBoot => enrolled(&kodo_tests_lab::certificate()),

@@ -102,7 +102,7 @@ impl Site {
                 (2, None) => ",romfile=",
                 (2, Some(_)) => ",bootindex=1",
                 // The card's ROM has iPXE. UEFI can do without it.
-                _ if matches!(firmware, Firmware::Bios | Firmware::UefiWithIpxe) => ",bootindex=2",
+                _ if firmware == Firmware::Bios => ",bootindex=2",
                 _ => ",bootindex=2,romfile=",
             };
             let device =
