@@ -1,5 +1,7 @@
 //! Finds Debian's mirrors in the host's apt sources.
 
+use std::collections::BTreeSet;
+
 use super::{client, run};
 use crate::error::{Error, Result};
 
@@ -77,7 +79,8 @@ fn sources(filter: &str) -> Result<String> {
 }
 
 /// The main and the security archive among these sources. Other vendors use the names of Debian's
-/// releases too, so without a known origin only a source with `-updates` counts.
+/// releases too. So without a known origin only a source with `-updates` counts, or the host's only
+/// archive, as after `debootstrap`.
 fn choose(sources: &str, are_debian: bool) -> (Option<String>, Option<String>) {
     let first = |suffix: &str| {
         sources.lines().find_map(|line| {
@@ -85,7 +88,10 @@ fn choose(sources: &str, are_debian: bool) -> (Option<String>, Option<String>) {
             RELEASES.contains(&release.strip_suffix(suffix)?).then(|| uri.to_owned())
         })
     };
-    (first(if are_debian { "" } else { "-updates" }), first("-security"))
+    let uri = |line: &str| line.split(' ').next().map(str::to_owned);
+    let security = first("-security");
+    let archives: BTreeSet<_> = sources.lines().map(uri).filter(|uri| *uri != security).collect();
+    (first(if are_debian || archives.len() == 1 { "" } else { "-updates" }), security)
 }
 
 #[cfg(test)]
@@ -102,6 +108,15 @@ mod tests {
         let (main, security) = choose(sources, false);
         assert_eq!(main.as_deref(), Some("http://a.test/debian/"));
         assert_eq!(security.as_deref(), Some("http://b.test/"));
-        assert_eq!(choose("http://vendor.test/debian/ trixie main\n", false), (None, None));
+        let without_debian = sources.lines().take(2).collect::<Vec<_>>().join("\n");
+        assert_eq!(choose(&without_debian, false), (None, None));
+    }
+
+    #[test]
+    fn only_archive_of_a_host_is_its_mirror() {
+        let sources = "http://a.test/ trixie main\nhttp://a.test/ trixie contrib\n";
+        assert_eq!(choose(sources, false), (Some("http://a.test/".to_owned()), None));
+        let sources = format!("{sources}http://b.test/ trixie-security main\n");
+        assert_eq!(choose(&sources, false).0.as_deref(), Some("http://a.test/"));
     }
 }
