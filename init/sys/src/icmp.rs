@@ -83,6 +83,7 @@ impl Echo {
             self.socket.set_read_timeout(Some(left))?;
             match self.socket.recv(&mut buffer) {
                 Ok(_) => {}
+                Err(error) if error.kind() == std::io::ErrorKind::Interrupted => continue,
                 Err(error) if crate::would_block(&error) => break,
                 Err(error) => return Err(error),
             }

@@ -49,7 +49,9 @@ mod tests {
         sender.connect((host, port)).unwrap();
         sender.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
         sender.send(b"answer").unwrap();
-        sender.recv(&mut [0; 16]).unwrap_err().kind()
+        // The end of another test's child can interrupt a wait with a timeout.
+        let mut errors = std::iter::repeat_with(|| sender.recv(&mut [0; 16]).unwrap_err().kind());
+        errors.find(|kind| *kind != ErrorKind::Interrupted).unwrap()
     }
 
     #[test]
