@@ -1,6 +1,7 @@
 //! Requests and answers over UDP, which loses both.
 
 use std::io;
+use std::io::ErrorKind;
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::time::Duration;
 
@@ -62,10 +63,11 @@ impl Link {
         let mut buffer = [0; DATAGRAM];
         while let Some(left) = wait.left() {
             self.socket.set_read_timeout(Some(left))?;
-            let length = match self.socket.recv(&mut buffer).map_err(Error::from) {
+            let length = match self.socket.recv(&mut buffer) {
                 Ok(length) => length,
-                Err(Error::Silent) => break,
-                Err(error) => return Err(error),
+                Err(error) if error.kind() == ErrorKind::Interrupted => continue,
+                Err(error) if error.kind() == ErrorKind::WouldBlock => break,
+                Err(error) => return Err(error.into()),
             };
             if let Some(answer) = accept(&buffer[..length]) {
                 return Ok(Some(answer));
