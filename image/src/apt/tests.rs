@@ -96,7 +96,10 @@ fn unsigned_lists_and_changed_files_are_refused() {
     assert!(error.to_string().contains("is not signed"), "{error}");
     write(&mirror.path("pool/web_13_all.deb"), b"web 66").unwrap();
     let error = fetch(&mirror.trusted(Suite::Trixie, None)).unwrap_err();
-    assert!(error.to_string().contains("Hash Sum mismatch"), "{error}");
+    // apt 3 gives no reason for a copied file, so the repair must show it.
+    assert!(error.to_string().contains("cannot download web 13"), "{error}");
+    write(&mirror.path("pool/web_13_all.deb"), b"web 13").unwrap();
+    fetch(&mirror.trusted(Suite::Trixie, None)).unwrap();
 }
 
 #[test]
