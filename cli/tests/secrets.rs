@@ -249,6 +249,7 @@ fn git_ignores_every_secret() {
 const PROGRAM: &str = "program = '/bin/true'\nfiles_at = '/app'";
 
 #[test]
+#[ignore = "needs Git"]
 fn directory_of_the_cluster_can_be_a_services_files() {
     let planted = Planted::new();
     shell(

@@ -21,6 +21,7 @@ fn selected(base: &Path, source: &str) -> Result<Vec<String>> {
 }
 
 #[test]
+#[ignore = "needs Git"]
 fn patterns_match_what_they_match_in_git() {
     let home = tempfile::tempdir().unwrap();
     shell(

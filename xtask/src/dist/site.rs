@@ -118,6 +118,7 @@ mod tests {
     }
 
     #[test]
+    #[ignore = "needs Git"]
     fn the_readme_lists_every_page() {
         let summary = summary(&crate::workspace()).unwrap();
         for page in git(&["ls-files", "docs/*.md"]).unwrap().lines() {

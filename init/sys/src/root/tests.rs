@@ -190,7 +190,11 @@ fn it_sees_its_own_processes_only() {
 }
 
 #[test]
+#[ignore = "needs root"]
 fn a_writable_place_outside_is_refused_before_anything_is_started() {
+    if !kodo_tests_skip::require_root() {
+        return;
+    }
     for path in ["run/own", "/run/../../etc", "/"] {
         let refused = ask("echo started", &[path]).unwrap_err();
         assert_eq!(refused.kind(), std::io::ErrorKind::InvalidInput, "{path}");

@@ -59,6 +59,7 @@ fn ask(wire: &VethPair, question: &[u8], answer: fn(&[u8]) -> bool) -> Vec<Vec<u
 }
 
 #[test]
+#[ignore = "needs root"]
 fn ipv4_redirects_change_nothing() {
     in_new_network(|bench| {
         let wire = VethPair::new(&[]).unwrap();
@@ -100,6 +101,7 @@ fn ipv6(from: Ipv6Addr, to: Ipv6Addr, head: &[u8], option: u8, hardware: [u8; 6]
 }
 
 #[test]
+#[ignore = "needs root"]
 fn ipv6_redirects_change_nothing() {
     in_new_network(|bench| {
         let wire = VethPair::new(&[]).unwrap();
