@@ -5,11 +5,14 @@ use std::process::Command;
 use kodo_tests_mock::{self as mock, Response};
 use kodo_tests_released::Exchange;
 
-/// A node that gives the last recorded answer of each route.
+/// A node that gives the last recorded answer to the same request, or else to its route.
 fn node(exchanges: Vec<Exchange>) -> String {
     mock::node(move |request| {
         let path = request.path.split('?').next().unwrap();
-        let known = exchanges.iter().rfind(|it| it.route() == (&request.method, path));
+        let line = format!("{} {} ", request.method, request.path);
+        let same = exchanges.iter().rfind(|it| it.head.starts_with(&line));
+        let known =
+            same.or_else(|| exchanges.iter().rfind(|it| it.route() == (&request.method, path)));
         let unknown = || Response::new(404, r#"{"error": "no such route", "hint": ""}"#);
         Some(known.map_or_else(unknown, |it| Response::new(it.status, it.answer.clone())))
     })

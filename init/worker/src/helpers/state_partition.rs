@@ -198,8 +198,10 @@ mod tests {
                 found.push(format!("events of {}", release.commit));
             }
         }
-        for stored in ["update of 779dd19d", "events of 779dd19d"] {
-            assert!(found.iter().any(|it| it == stored), "{stored}");
+        let updates = ["96f91c0", "6b95e5ba", "779dd19d"].map(|it| format!("update of {it}"));
+        let events = ["6b95e5ba", "779dd19d"].map(|it| format!("events of {it}"));
+        for stored in updates.iter().chain(&events) {
+            assert!(found.contains(stored), "{stored}");
         }
     }
 }
