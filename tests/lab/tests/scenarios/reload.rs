@@ -304,7 +304,7 @@ pub(crate) fn certificate(days: u64) -> (String, String) {
 const NGINX: Variant = &[
     ("kind = \"builtin\"", "recipe = \"nginx-tls\"\nmode = \"everywhere\""),
     ("port = 80\n", "port = 443\n"),
-    ("start_timeout = \"10s\"", "start_timeout = \"30s\""),
+    ("start_timeout = ", "start_timeout = \"30s\" # "),
     ("timeout = \"1s\"\n", "timeout = \"5s\"\n"),
     (
         "# files = \"site\"",
