@@ -15,7 +15,7 @@ fn git(root: &Path, arguments: &[&str]) -> Option<BTreeSet<String>> {
 /// The paths that differ from a commit, with the files that Git does not track yet.
 pub(crate) fn since(root: &Path, commit: &str) -> Result<BTreeSet<String>> {
     let mut paths = git(root, &["diff", "-z", "--name-only", "--no-renames", commit, "--"])
-        .ok_or_else(|| format!("Git cannot compare this checkout with {commit}"))?;
+        .ok_or_else(|| format!("this needs Git, and a checkout with the commit {commit}"))?;
     paths.extend(
         git(root, &["ls-files", "-z", "--others", "--exclude-standard"]).unwrap_or_default(),
     );
@@ -23,8 +23,17 @@ pub(crate) fn since(root: &Path, commit: &str) -> Result<BTreeSet<String>> {
 }
 
 /// The paths of the work that is not pushed yet, or else those of the last commit.
-pub(crate) fn latest(root: &Path) -> BTreeSet<String> {
-    let mut candidates =
-        ["@{upstream}", "HEAD", "HEAD~1"].into_iter().flat_map(|commit| since(root, commit));
-    candidates.find(|paths| !paths.is_empty()).unwrap_or_default()
+pub(crate) fn latest(root: &Path) -> Result<BTreeSet<String>> {
+    // The other two commits need not exist.
+    let uncommitted = Ok(since(root, "HEAD")?);
+    let candidates = [since(root, "@{upstream}"), uncommitted, since(root, "HEAD~1")];
+    Ok(candidates.into_iter().flatten().find(|paths| !paths.is_empty()).unwrap_or_default())
+}
+
+#[cfg(test)]
+mod tests {
+    #[test]
+    fn directory_without_git_is_not_called_unchanged() {
+        assert!(super::latest(tempfile::tempdir().unwrap().path()).is_err());
+    }
 }

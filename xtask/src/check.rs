@@ -36,7 +36,7 @@ pub(crate) fn run(args: &Args) -> Result {
     let root = workspace();
     let paths = match &args.since {
         Some(commit) => changes::since(&root, commit)?,
-        None => changes::latest(&root),
+        None => changes::latest(&root)?,
     };
     let crates = BTreeSet::from_iter(paths.iter().flat_map(|path| crates_of(&root, path)));
     if crates.is_empty() {

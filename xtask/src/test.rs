@@ -21,8 +21,6 @@ use crate::progress::{Outcome, step};
 use crate::suite::Suite;
 use crate::{Common, Result, previous, target, workspace};
 
-const COMPILE: &str = "compile";
-
 /// Run the tests
 ///
 /// Without NAME, runs `cargo test` and the main scenarios on booted machines. `.ci/run` adds the other
@@ -127,7 +125,7 @@ impl Args {
 pub(crate) fn run(args: &Args, common: Common) -> Result {
     let start = Instant::now();
     let (suite, mut outcomes) = prepare(args, common);
-    if outcomes.iter().any(|outcome| outcome.name == COMPILE && !outcome.passed) {
+    if outcomes.iter().any(|outcome| !outcome.passed) {
         return Err("no test has run".into());
     }
     let record = args.record()?;
@@ -169,7 +167,7 @@ fn prepare(args: &Args, common: Common) -> (Suite, Vec<Outcome>) {
         let tools = (!sets.is_empty()).then(|| scope.spawn(|| step("tools", download)));
         if parts().any(Part::has_tests) || args.filters().next().is_some() {
             let build = || Suite::build(vec!["--workspace".into()]).map(|built| suite = built);
-            outcomes.push(step(COMPILE, build));
+            outcomes.push(step("compile", build));
         }
         outcomes.extend(tools.map(|tools| tools.join().expect("no panic")));
     });

@@ -13,10 +13,9 @@ pub(super) fn sources(root: &Path) -> Result<u64> {
     let listed = Command::new("git")
         .args(["ls-files", "-zco", "--exclude-standard"])
         .current_dir(root)
-        .output()?;
-    if !listed.status.success() {
-        return Err("the tests need a Git checkout".into());
-    }
+        .output();
+    let listed = listed.ok().filter(|listed| listed.status.success());
+    let listed = listed.ok_or("the long suite needs Git, and a checkout")?;
     let (names, mut digest) = (String::from_utf8(listed.stdout)?, DefaultHasher::new());
     for name in std::collections::BTreeSet::from_iter(names.split('\0')) {
         fs::read(root.join(name)).iter().for_each(|content| (name, content).hash(&mut digest));
