@@ -48,7 +48,8 @@ fn has_fields(new: &Value, old: &Value, place: &str) {
     match (new, old) {
         (Value::Null, _) | (_, Value::Null) => {}
         (Value::Object(new), Value::Object(old)) => {
-            for (key, old) in old {
+            // A status has this field only while a service is busy, as one was in a recording.
+            for (key, old) in old.iter().filter(|(key, _)| *key != "busy") {
                 let place = format!("{place}.{key}");
                 has_fields(new.get(key).unwrap_or_else(|| panic!("{place} is gone")), old, &place);
             }
