@@ -96,16 +96,10 @@ impl Args {
                 tests = self.shard.select(tests);
             }
             if is_named && !has_ignored || !tests.is_empty() {
-                chosen.push(Chosen { part, tests, effort: self.effort(part) });
+                chosen.push(Chosen { part, tests });
             }
         }
         Ok(chosen)
-    }
-
-    /// The main scenarios do not wait for an optimised build, unless the run takes hours anyway.
-    fn effort(&self, part: &Part) -> Option<Effort> {
-        let is_quick = part.tier == Tier::Xtask && !self.all;
-        part.has_images().then(|| if is_quick { Effort::Quick } else { Effort::from_environment() })
     }
 
     /// What has passed before, if this run continues a long one.
@@ -132,7 +126,7 @@ pub(crate) fn run(args: &Args, common: Common) -> Result {
     let mut chosen = args.choose(&suite.ignored)?;
     chosen.retain_mut(|chosen| chosen.remains(&record));
     if args.list {
-        for Chosen { part, tests, .. } in chosen {
+        for Chosen { part, tests } in chosen {
             println!("{} remains", part.name);
             tests.iter().for_each(|test| println!("  {test}"));
         }
@@ -204,9 +198,9 @@ fn at_lowest_priority<T>(work: impl FnOnce() -> T) -> T {
 fn programs(chosen: &[Chosen]) -> Vec<Outcome> {
     let optimise =
         || xtask::run(compile(&workspace(), &NODE, Effort::Release, &target()).arg("--quiet"));
-    let mut with_images = chosen.iter().filter(|chosen| chosen.effort.is_some());
-    let is_optimised = with_images.clone().any(|it| it.effort == Some(Effort::Release));
-    let needs_previous = with_images.any(|it| it.tests.iter().any(|test| test.contains("release")));
+    let with_images = || chosen.iter().filter(|chosen| chosen.part.has_images());
+    let is_optimised = with_images().count() > 0 && Effort::from_environment() == Effort::Release;
+    let needs_previous = with_images().flat_map(|it| &it.tests).any(|it| it.contains("release"));
     // Each build ends with minutes on one processor.
     std::thread::scope(|scope| {
         let previous = needs_previous

@@ -218,10 +218,6 @@ pub(crate) fn text(cluster: Cluster) -> String {
     if std::env::var_os("KODO_LAB_FILTER").is_some() && !text.contains("\n[filter]") {
         text += "\n[filter]\n";
     }
-    // Unoptimised helpers run before services, and on a slow host keep a booting node busy for long.
-    if kodo_program::Effort::from_environment() == kodo_program::Effort::Quick {
-        text = text.replace("start_timeout = \"10s\"", "start_timeout = \"60s\"");
-    }
     text
 }
 

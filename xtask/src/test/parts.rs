@@ -66,7 +66,7 @@ pub(super) const PARTS: &[Part] = &[
     part("system", Tier::Ci, Work::Ignored(NEEDS)),
     part("lab", Tier::Xtask, Work::Scenarios("boots machines")),
     part("image", Tier::Ci, Work::Image),
-    part("optimised", Tier::Ci, Work::Scenarios("uses the optimised image")),
+    part("lab-ci", Tier::Ci, Work::Scenarios("boots machines, in CI")),
     part("computations", Tier::Ci, Work::Ignored(COMPUTES)),
     part("lab-long", Tier::Long, Work::Scenarios(LONG)),
     part("release", Tier::Long, Work::Release),

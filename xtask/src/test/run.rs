@@ -3,7 +3,7 @@
 use std::process::Command;
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
-use kodo_program::{Effort, cargo};
+use kodo_program::cargo;
 
 use super::parts::{PARTS, Part, Work};
 use super::record::Record;
@@ -15,8 +15,6 @@ use crate::{Common, KODO, Result, cargo_run, dist, previous, target, workspace};
 pub(super) struct Chosen {
     pub(super) part: &'static Part,
     pub(super) tests: Vec<String>,
-    /// How the node's programs are compiled for it, if it builds images.
-    pub(super) effort: Option<Effort>,
 }
 
 impl Chosen {
@@ -60,7 +58,7 @@ impl Run {
         part.tools().map_or_else(alone, |set| self.common.with_tools(set, program))
     }
 
-    pub(super) fn part(&self, Chosen { part, tests, effort }: &Chosen) -> Result {
+    pub(super) fn part(&self, Chosen { part, tests }: &Chosen) -> Result {
         let tests: Vec<&str> = tests.iter().map(String::as_str).collect();
         let with_tools = |program| self.with_tools(part, program);
         let count = |command| self.count(part.name, suite::run(command, None)?);
@@ -82,7 +80,7 @@ impl Run {
             Work::Ignored(_) => {
                 return count(self.suite.named(with_tools(env!("CARGO")), &["--tests"], &tests));
             }
-            Work::Scenarios(_) => return self.scenarios(part, &tests, *effort),
+            Work::Scenarios(_) => return self.scenarios(part, &tests),
             Work::Cargo(words) => xtask::run(
                 cargo()
                     .args(words.split(' '))
@@ -116,15 +114,12 @@ impl Run {
     }
 
     /// Runs each in a process of its own, so that a stopped run keeps its results and failures.
-    fn scenarios(&self, part: &Part, tests: &[&str], effort: Option<Effort>) -> Result {
+    fn scenarios(&self, part: &Part, tests: &[&str]) -> Result {
         println!("{} to run", tests.len());
         let mut failed = Vec::new();
         for test in tests {
             let mut cargo = self.with_tools(part, env!("CARGO"));
             cargo.env(kodo_program::PREVIOUS, previous::path()?);
-            if effort == Some(Effort::Quick) {
-                cargo.env(kodo_program::QUICK, "1");
-            }
             let command = self.suite.named(cargo, &["--test", "scenarios"], &[test]);
             if self.count(test, suite::run(command, Some(test))?).is_err() {
                 failed.push(*test);

@@ -150,7 +150,7 @@ fn lost_in_power_cuts(cluster: Cluster, cuts: usize) -> Vec<String> {
 }
 
 #[test]
-#[ignore = "uses the optimised image"]
+#[ignore = "boots machines, in CI"]
 fn wordpress_survives_a_power_cut() {
     assert_eq!(lost_in_power_cuts(WORDPRESS, 1), [""; 0]);
 }

@@ -201,7 +201,7 @@ fn downloads(story: &Story) {
 }
 
 #[test]
-#[ignore = "uses the optimised image"]
+#[ignore = "boots machines, in CI"]
 fn connections_survive_failovers_by_nat_direct_routing_and_tunnel() {
     const EACH: usize = 100;
     const PORTS: [u16; 3] = [7001, 7002, 7003];
@@ -471,7 +471,7 @@ impl Pair<'_> {
 }
 
 #[test]
-#[ignore = "uses the optimised image"]
+#[ignore = "boots machines, in CI"]
 fn only_images_that_need_them_have_ipvs_and_haproxy() {
     let has = |cluster, text: &str| {
         let boot = kodo_qemu::Boot::read(&boot_json(cluster)).expect("a boot.json");

@@ -133,7 +133,7 @@ fn boot(
 }
 
 #[test]
-#[ignore = "uses the optimised image"]
+#[ignore = "boots machines, in CI"]
 fn uefi_through_ipxe() {
     if let Some(reason) = kodo_tests_lab::hosts::obstacle() {
         return kodo_tests_skip::skip(reason);

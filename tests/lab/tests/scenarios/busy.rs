@@ -209,7 +209,7 @@ fn program() -> Day {
 }
 
 #[test]
-#[ignore = "uses the optimised image"]
+#[ignore = "boots machines, in CI"]
 fn overload_causes_no_failover() {
     Day { phase: Duration::from_secs(6), ..program() }.overloaded_then(|_, _| {});
 }

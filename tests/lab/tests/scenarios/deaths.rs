@@ -78,7 +78,7 @@ pub(crate) fn pid1_stuck(story: &Story) {
 }
 
 #[test]
-#[ignore = "uses the optimised image"]
+#[ignore = "boots machines, in CI"]
 fn service_crash() {
     let story = Story::begin(&[("migration_threshold = 3", "migration_threshold = 2")]);
     let (active, standby) = story.roles(TAKEOVER);

@@ -130,7 +130,7 @@ fn hot_standby() -> Shop {
 }
 
 #[test]
-#[ignore = "uses the optimised image"]
+#[ignore = "boots machines, in CI"]
 fn hot_standby_loses_no_request_to_good_or_bad_versions() {
     let shop = hot_standby();
     let (Some((requests, _host)), began) = (shop.load(), Instant::now()) else { return };

@@ -110,7 +110,7 @@ impl Office {
 }
 
 #[test]
-#[ignore = "uses the optimised image"]
+#[ignore = "boots machines, in CI"]
 fn gateway_with_proxies_serves_and_gets_its_certificate() {
     let Some(office) = Office::start(text, |_| None) else { return };
     office.serves();

@@ -112,7 +112,7 @@ fn cluster() -> Cluster {
 }
 
 #[test]
-#[ignore = "uses the optimised image"]
+#[ignore = "boots machines, in CI"]
 fn service_has_no_standing_and_no_output_has_a_secret() {
     let cluster = cluster();
     let story = Story::dark_on(cluster, |options| {

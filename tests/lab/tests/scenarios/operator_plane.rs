@@ -62,7 +62,7 @@ fn events(story: &Story, node: &str) -> Vec<Value> {
 }
 
 #[test]
-#[ignore = "uses the optimised image"]
+#[ignore = "boots machines, in CI"]
 fn a_failover_is_seen_on_the_page_in_the_log_and_in_the_metrics() {
     let (story, desk) = (Story::of(PAIR), Desk::new("page", PAIR));
     let both = desk.file(BOTH, "");
@@ -249,7 +249,7 @@ fn slow_connections_and_random_requests_delay_no_heartbeat() {
 }
 
 #[test]
-#[ignore = "uses the optimised image"]
+#[ignore = "boots machines, in CI"]
 fn pid_1_and_the_example_stay_small() {
     if Effort::from_environment() == Effort::Quick {
         return kodo_tests_skip::skip("the quick build is larger");

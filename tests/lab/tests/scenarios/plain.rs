@@ -45,7 +45,7 @@ fn start(boot: &Path, name: &str, dir: &Path, first: bool, lan: &[String]) -> Ma
 }
 
 #[test]
-#[ignore = "uses the optimised image"]
+#[ignore = "boots machines, in CI"]
 fn boot_json_in_a_plain_qemu() {
     let boot = kodo_tests_lab::boot_json(kodo_tests_lab::PAIR);
     let dir = boot.with_file_name("plain");

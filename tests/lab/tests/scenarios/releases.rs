@@ -73,7 +73,7 @@ fn a_broken_service_reaches_one_node_which_rolls_back() {
 }
 
 #[test]
-#[ignore = "uses the optimised image"]
+#[ignore = "boots machines, in CI"]
 fn a_pair_is_updated_from_the_previous_release_without_a_failed_request() {
     let (old, new) = (previous_image(PAIR).with_file_name("kodo.img"), disk(PAIR, "new"));
     let story = pair(PAIR, &old);

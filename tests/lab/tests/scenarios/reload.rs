@@ -104,7 +104,7 @@ pub(crate) fn longest_silence(story: &Story, since: Mark) -> Duration {
 
 /// Changes of placement, timeouts and thresholds stop and move nothing.
 #[test]
-#[ignore = "uses the optimised image"]
+#[ignore = "boots machines, in CI"]
 fn reload() {
     let story = begin(&[]);
     let active = story.serving(SOON);
@@ -304,7 +304,7 @@ pub(crate) fn certificate(days: u64) -> (String, String) {
 const NGINX: Variant = &[
     ("kind = \"builtin\"", "recipe = \"nginx-tls\"\nmode = \"everywhere\""),
     ("port = 80\n", "port = 443\n"),
-    ("start_timeout = ", "start_timeout = \"30s\" # "),
+    ("start_timeout = \"10s\"", "start_timeout = \"30s\""),
     ("timeout = \"1s\"\n", "timeout = \"5s\"\n"),
     (
         "# files = \"site\"",
