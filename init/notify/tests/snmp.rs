@@ -121,6 +121,10 @@ fn mrtg_configures_itself_and_reads_the_counters() {
     cfgmaker.args(["--global", &format!("WorkDir: {}", site.path().display())]);
     cfgmaker.args(["--ifref=name", "--output=mrtg.cfg"]);
     let made = run(cfgmaker.arg(format!("readers@127.0.0.1:{port}::::2")).current_dir(site.path()));
+    // Debian's cfgmaker also names a directory that only the installed package has.
+    let file = site.path().join("mrtg.cfg");
+    let text = std::fs::read_to_string(&file).expect("its file");
+    std::fs::write(&file, text.replace("WorkDir: /var/www/", "# /var/www/")).expect("written");
     let mut mrtg = Command::new("mrtg");
     mrtg.args(["mrtg.cfg", "--lock-file=lock", "--confcache-file=cache"]).env("LANG", "C");
     let ran = run(mrtg.current_dir(site.path()));

@@ -14,7 +14,7 @@ fn in_turn(situations: &[fn(&Story)]) {
 }
 
 #[test]
-#[ignore = "boots machines"]
+#[ignore = "boots machines, in CI"]
 fn cables_are_cut_and_operators_move_the_group() {
     in_turn(&[
         boots::simultaneous_boot,
