@@ -76,6 +76,8 @@ struct Attempt {
     request: Option<u32>,
     /// The node whose tries this boot counts against.
     node: Option<String>,
+    /// The node that was being updated when it began.
+    updating: Option<String>,
     /// Path prefix of the slot.
     slot: &'static str,
     counted: bool,
@@ -237,12 +239,16 @@ impl Dhcp {
             self.attempts.pop_front();
         }
         let (xid, is_discover) = (request.xid(), request.kind() == Some(DISCOVER));
-        let continued = previous.filter(|attempt| match is_discover {
-            true => attempt.discover == Some(xid),
-            false => attempt.request.is_none_or(|earlier| earlier == xid),
+        let slots = Slots::read(&self.config.directory);
+        let continued = previous.filter(|attempt| {
+            if is_discover {
+                // iPXE derives its transaction ID from its uptime, so two boots can share one.
+                attempt.discover == Some(xid) && attempt.updating.as_deref() == slots.updating()
+            } else {
+                attempt.request.is_none_or(|earlier| earlier == xid)
+            }
         });
         let mut attempt = continued.unwrap_or_else(|| {
-            let slots = Slots::read(&self.config.directory);
             // DHCP carries no serial number. While a node without a known MAC address is being
             // updated, an unknown machine is taken for that node.
             let is_anonymous = |node: &&str| self.config.anonymous.iter().any(|name| name == node);
@@ -254,6 +260,7 @@ impl Dhcp {
                 discover: None,
                 request: None,
                 node: node.map(str::to_owned),
+                updating: slots.updating().map(str::to_owned),
                 slot: slots.place(node),
                 counted: false,
             }

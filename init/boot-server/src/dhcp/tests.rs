@@ -184,6 +184,17 @@ fn a_boot_is_counted_once_and_keeps_its_slot() {
 }
 
 #[test]
+fn update_and_rollback_reach_a_machine_that_repeats_its_transaction_id() {
+    for mut bench in [Bench::new(|_| {}), Bench::proxy()] {
+        assert_eq!(bench.offered(NODE1, 1), "kodo.efi");
+        bench.slots(|slots| slots.offer("node1"));
+        assert_eq!(bench.offered(NODE1, 1), "/b/kodo.efi");
+        bench.slots(|slots| slots.withdraw("node1"));
+        assert_eq!(bench.offered(NODE1, 1), "kodo.efi");
+    }
+}
+
+#[test]
 fn a_relayed_request_is_answered_through_the_relay() {
     let relay = SocketAddrV4::new([10, 1, 0, 1].into(), SERVER_PORT);
     // Option 82 with its sub-options out of their numerical order, and the end of the options.
