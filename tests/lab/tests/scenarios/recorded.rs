@@ -4,8 +4,11 @@
 
 use std::time::Duration;
 
+use kodo_api::{Overview, Status};
 use kodo_tests_lab::{Cluster, Story, send};
-use kodo_tests_released::{CLUSTER, Exchange};
+use kodo_tests_released::{CLUSTER, Exchange, Release};
+use serde::Serialize;
+use serde::de::DeserializeOwned;
 use serde_json::Value;
 
 const SOON: Duration = Duration::from_secs(30);
@@ -15,7 +18,7 @@ const SOON: Duration = Duration::from_secs(30);
 fn requests_of_earlier_commands_get_answers_with_the_same_fields() {
     for release in kodo_tests_released::all() {
         let story = Story::of(Cluster::from_text(CLUSTER.to_owned()));
-        for command in release.commands {
+        for command in &release.commands {
             println!("{}: kodo {}", release.commit, command.words);
             command.exchanges.iter().for_each(|exchange| repeat(&story, exchange));
             if !command.words.starts_with("standby") {
@@ -23,9 +26,17 @@ fn requests_of_earlier_commands_get_answers_with_the_same_fields() {
             }
         }
         story.served_by("node2", SOON);
-        story.says("node2", "migration_threshold", story.began(), SOON);
+        let activated = format!("activated cluster file {}", applied_hash(&release));
+        story.says("node2", &activated, story.began(), SOON);
         story.measured();
     }
+}
+
+fn applied_hash(release: &Release) -> String {
+    let mut exchanges = release.commands.iter().flat_map(|command| &command.exchanges);
+    let upload = exchanges.find(|it| it.route() == ("POST", "/v1/file")).expect("an upload");
+    let answer: Value = serde_json::from_str(&upload.answer).expect("JSON");
+    answer["hash"].as_str().expect("a hash").to_owned()
 }
 
 fn repeat(story: &Story, exchange: &Exchange) {
@@ -37,10 +48,22 @@ fn repeat(story: &Story, exchange: &Exchange) {
     let answer = story.waits(&exchange.head, SOON, |_| {
         send(port, &exchange.head, &exchange.body.to_vec()).filter(|(status, _)| *status == 200)
     });
-    let [old, new] = [&exchange.answer, &answer.1].map(|text| serde_json::from_str(text).ok());
-    if let Some(old) = old {
-        has_fields(&new.expect("JSON"), &old, exchange.route().1);
-    }
+    let Ok(old) = serde_json::from_str(&exchange.answer) else { return };
+    let path = exchange.route().1;
+    let new = match path {
+        kodo_api::STATUS => in_recorded_state::<Status>(&answer.1, &exchange.answer),
+        kodo_api::OVERVIEW => in_recorded_state::<Overview>(&answer.1, &exchange.answer),
+        _ => serde_json::from_str(&answer.1).expect("JSON"),
+    };
+    has_fields(&new, &old, path);
+}
+
+/// Some fields of a status exist only in some states, and the recorded one cannot be repeated.
+/// So this gives what the type of today's answer makes of the recorded state.
+fn in_recorded_state<T: DeserializeOwned + Serialize>(today: &str, recorded: &str) -> Value {
+    serde_json::from_str::<T>(today).expect("today's answer");
+    let recorded: T = serde_json::from_str(recorded).expect("the recorded answer");
+    serde_json::to_value(recorded).expect("JSON")
 }
 
 /// Each field of `old` must be in `new`, with the same type.
@@ -48,8 +71,7 @@ fn has_fields(new: &Value, old: &Value, place: &str) {
     match (new, old) {
         (Value::Null, _) | (_, Value::Null) => {}
         (Value::Object(new), Value::Object(old)) => {
-            // A status has this field only while a service is busy, as one was in a recording.
-            for (key, old) in old.iter().filter(|(key, _)| *key != "busy") {
+            for (key, old) in old {
                 let place = format!("{place}.{key}");
                 has_fields(new.get(key).unwrap_or_else(|| panic!("{place} is gone")), old, &place);
             }
