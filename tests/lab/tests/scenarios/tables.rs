@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, SocketAddrV4, UdpSocket};
 use std::time::{Duration, Instant};
 
 use kodo_tests_lab::hosts::{self, Host};
-use kodo_tests_lab::load::{Flood, Packet, Pings};
+use kodo_tests_lab::load::{Flood, Packet};
 use kodo_tests_lab::site::{Monitor, WEBHOOK};
 use kodo_tests_lab::traffic::{Echo, Page, Running, clock, connect, echo_server, line, web_server};
 use kodo_tests_lab::{Cluster, DIRECTORS, Desk, Story, named};
@@ -129,8 +129,7 @@ fn half_a_million_entries_survive_moves_and_reach_a_rebooted_standby() {
         // For five seconds after a takeover, the active node adopts unknown connections.
         story.watch(Duration::from_secs(6));
         let before = story.now();
-        let pace = Pings::new(client, *vip(ECHO).ip());
-        Flood::new(client, vip(ECHO), Packet::Ack).fill(150_000, &pace);
+        Flood::new(client, vip(ECHO), Packet::Ack).send(150_000, RATE);
         assert!(!story.said("node1", "lease expired", before));
         for node in story.nodes() {
             let [entries] =
@@ -141,7 +140,7 @@ fn half_a_million_entries_survive_moves_and_reach_a_rebooted_standby() {
         let mut flows = Flood::new(client, vip(FLOWS), Packet::Udp);
         for size in [50_000, 500_000] {
             while let missing @ 1.. = u64::saturating_sub(size, known(story, "node1", 0)) {
-                flows.fill(missing.clamp(1000, 50_000).try_into().expect("few"), &pace);
+                flows.send(missing.clamp(1000, 50_000).try_into().expect("few"), RATE);
             }
             let took = reboot_standby(story);
             let counts = [known(story, "node1", size), known(story, "node2", 0)];
