@@ -453,3 +453,25 @@ fn a_balancer_without_a_server_is_critical() {
         assert_eq!(code(&kodo(&node.address, &["status", "--nagios"])), expected, "{state}");
     }
 }
+
+#[test]
+fn simulate_knows_which_replica_may_serve_alone() {
+    let example = concat!(env!("CARGO_MANIFEST_DIR"), "/../image/examples/database.toml");
+    let home = tempfile::tempdir().unwrap();
+    let diskless = home.path().join("diskless.toml");
+    let text = std::fs::read_to_string(example).unwrap();
+    std::fs::write(&diskless, text.replace("state_partition", "# state_partition")).unwrap();
+    let old = "it stays down because the replica on node2 may be old";
+    let cases = [
+        (example, "--down node1", "database on node2"),
+        (diskless.to_str().unwrap(), "--down node1", old),
+        (example, "--fail node2 --fail node1 --join node2", old),
+        (example, "--fail node2 --fail node1 --join node1", "start database on node1"),
+        (example, "--lose-clients node1", "as when a switch reboots"),
+    ];
+    for (file, events, expected) in cases {
+        let words: Vec<_> = ["simulate", file].into_iter().chain(events.split(' ')).collect();
+        let text = String::from_utf8(kodo(&nobody(), &words).stdout).unwrap();
+        assert!(text.contains(expected), "{events}: {text}");
+    }
+}

@@ -37,7 +37,7 @@ pub const JOINING: usize = 32;
 /// The smallest MTU that carries every frame of the netstack.
 pub const MTU: u16 = 1300;
 /// Bytes of a question to the witness, or of its answer.
-pub const DATAGRAM: usize = 128;
+pub const DATAGRAM: usize = 160;
 /// The UDP port from which questions are sent and at which answers arrive. A witness listens on the
 /// same number by default.
 pub const WITNESS_PORT: u16 = 5581;

@@ -71,6 +71,14 @@ scenario('the headline takes an outage from the problems', outage, {}, async (pa
   assert.equal(await page.locator('.banner.bad h1').innerText(), 'Not running on any node: www.');
 });
 
+const waiting = cluster({ dead: true });
+waiting.overview.status.view = null;
+waiting.overview.status.problems = [{ reason: 'replica', subject: 'mail', severity: 'critical' }];
+scenario('the headline names the volume that keeps a group down', waiting, {}, async (page) => {
+  await enter(page);
+  assert.equal(await page.locator('.banner.bad h1').innerText(), 'mail waits for its volume on node2.');
+});
+
 scenario('a failover in the dark, on a phone and in Japanese', cluster({ dead: true }), { colorScheme: 'dark' }, async (page) => {
   await enter(page);
   assert.match(await page.locator('h1').innerText(), /^node1 is dead/);

@@ -77,6 +77,7 @@ declare namespace Api {
     copy: string;
     size: number;
     frozen: boolean;
+    stalled?: boolean;
     mounted: boolean;
     diverged: boolean;
     contested: boolean;

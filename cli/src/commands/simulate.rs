@@ -225,10 +225,11 @@ fn place(future: &Future, group: GroupId) -> String {
     let name = |node: NodeId| &config.nodes[node.index()];
     let nodes: Vec<_> = future.runs(group).iter().map(name).collect();
     let name = &config.groups[group.index()].name;
-    match nodes.is_empty() {
-        true => format!("{name} is down"),
-        false => format!("{name} on {}", and(&nodes)),
+    if !nodes.is_empty() {
+        return format!("{name} on {}", and(&nodes));
     }
+    let outlook = future.outlook(group).map(|outlook| format!("\n    {outlook}"));
+    format!("{name} is down{}", outlook.unwrap_or_default())
 }
 
 fn reasons(text: &mut String, future: &Future, groups: &[String]) -> Result<(), String> {

@@ -1,6 +1,6 @@
 //! Formats the state of a volume.
 
-use kodo_api::{Bytes, CopyState, Volume, VolumeKind};
+use kodo_api::{Bytes, CopyState, ReplicaRisk, Volume, VolumeKind};
 
 /// A volume on one node, as a row of a table.
 pub(crate) fn row(title: &str, volume: &Volume) -> Vec<String> {
@@ -9,11 +9,15 @@ pub(crate) fn row(title: &str, volume: &Volume) -> Vec<String> {
         CopyState::InSync if volume.kind == VolumeKind::Shared => "shared",
         CopyState::InSync => "in sync",
         CopyState::Alone => "ONLY UP-TO-DATE REPLICA",
-        CopyState::Unsure => "MAY BE OLD",
+        CopyState::Unsure => match volume.risk {
+            Some(ReplicaRisk::AwaitsTakeover) => "UP TO DATE, NOT CONNECTED",
+            Some(ReplicaRisk::LeftBehind) => "OUTDATED",
+            _ => "MAY BE OLD",
+        },
         CopyState::Unusable => "NOT USABLE",
         CopyState::Unknown => "UNKNOWN",
     };
-    let use_here = match (volume.mounted, volume.frozen) {
+    let use_here = match (volume.mounted, volume.frozen || volume.stalled) {
         (true, true) => "WRITES STAND STILL",
         (true, false) => "in use",
         (false, _) => "",

@@ -5,6 +5,7 @@ use kodo_api::{self as api, DrillKind, HaltKind, Order};
 use kodo_channel::{DATAGRAM, Malformed, TooLarge};
 use kodo_engine::placement::{Nodes, State};
 use kodo_engine::surface::{Health, Level, PathState};
+use kodo_engine::surface::{Keeping, ReplicaRisk};
 use kodo_engine::{NodeId, NodeSet};
 use kodo_node::Now;
 use kodo_node::io::{CopyState, CopyStatus, LogLine, Reply, Request, Resync, Token, VolumeFacts};
@@ -136,9 +137,11 @@ fn steal(status: &mut Status) {
 
 /// Gives node1 a volume in this state.
 fn copy(status: &mut Status, state: CopyState) -> &mut VolumeStatus {
-    let copy = CopyStatus { state, asks: false };
+    let copy = CopyStatus { state, ..CopyStatus::default() };
     let name = "data".try_into().unwrap();
-    status.volumes.push(VolumeStatus { name, copy, mounted: false, facts: VolumeFacts::default() });
+    let (peer, facts) = (Some("node2".try_into().unwrap()), VolumeFacts::default());
+    let (risk, keeping) = (None, None);
+    status.volumes.push(VolumeStatus { name, peer, copy, mounted: false, facts, risk, keeping });
     &mut status.volumes[0]
 }
 
@@ -151,9 +154,69 @@ fn bar(status: &mut Status, bar: Bar) {
 }
 
 #[test]
+fn volume_is_nearly_full_or_has_a_known_problem() {
+    let concerns = |state, facts| {
+        let mut status = healthy();
+        copy(&mut status, state).facts = facts;
+        seen(&status).concerns.join("; ")
+    };
+    let with = |used, errors| {
+        let usage = Some(kodo_node::io::Usage { free: 5 << 20, used, errors });
+        concerns(CopyState::Synced, VolumeFacts { usage, ..VolumeFacts::default() })
+    };
+    assert_eq!(with(89, 0), "");
+    assert!(with(90, 0).contains("90 % full, 5.0 MiB free"));
+    assert!(with(10, 1).contains("has recorded errors"));
+    let problem = Some(kodo_node::io::Problem::PeerTooSmall);
+    let text = concerns(CopyState::Alone, VolumeFacts { problem, ..VolumeFacts::default() });
+    assert!(text.starts_with("data on node1: the other node's partition is too small"), "{text}");
+}
+
+/// Makes the volume a member of www.
+fn replica(status: &mut Status, state: CopyState) -> &mut VolumeStatus {
+    status.members[0].name = "data".try_into().unwrap();
+    copy(status, state)
+}
+
+#[test]
+fn status_opens_with_the_replica_that_keeps_a_group_down() {
+    let causes = [
+        (ReplicaRisk::LeftBehind, "the replica of data on node1 is outdated"),
+        (ReplicaRisk::AwaitsArbiter, "node1 cannot serve data until the witness or the other node"),
+        (ReplicaRisk::Unproven, "node1 does not know whether its replica of data is current"),
+    ];
+    for (risk, cause) in causes {
+        let mut status = healthy();
+        status.witness = Some(witness(false, Some(12_000), WitnessWord::Idle));
+        status.view = None;
+        status.nodes[1].role = kodo_node::status::NodeRole::Dead;
+        status.groups[0].holder = None;
+        status.groups[0].runs_on = NodeSet::EMPTY;
+        replica(&mut status, CopyState::Unsure).risk = Some(risk);
+        let concerns = seen(&status).concerns;
+        assert!(concerns.len() > 2 && concerns[0].starts_with(cause), "{concerns:?}");
+        assert!(concerns[0].ends_with("`kodo volume data vouch node1`"));
+    }
+}
+
+#[test]
+fn advice_after_a_split_brain_names_the_replica_that_does_not_serve() {
+    for (holder, other) in [("node1", "node2"), ("node2", "node1")] {
+        let mut status = healthy();
+        status.groups[0].holder = Some(holder.try_into().unwrap());
+        replica(&mut status, CopyState::Alone).facts.diverged = true;
+        let concerns = seen(&status).concerns.join("; ");
+        assert!(
+            concerns.contains(&format!("run `kodo volume data discard {other}`")),
+            "{concerns}"
+        );
+    }
+}
+
+#[test]
 fn every_fault_is_a_concern_and_says_where() {
     type Break = fn(&mut Status);
-    let cases: [(&str, Break); 40] = [
+    let cases: [(&str, Break); 43] = [
         (
             "node1 is not a cluster member: it has just booted, has no quorum, or was excluded by the others",
             |s| {
@@ -322,8 +385,20 @@ fn every_fault_is_a_concern_and_says_where() {
             |s| {
                 let volume = copy(s, CopyState::Unsure);
                 (volume.copy.asks, volume.mounted) = (true, true);
+                volume.risk = Some(ReplicaRisk::AwaitsTakeover);
             },
         ),
+        (
+            "data on node1 waits for a disk that does not answer: check the storage of both nodes",
+            |s| copy(s, CopyState::Synced).copy.is_stalled = true,
+        ),
+        (
+            "the replica of data on node1 is the only current one, and the third node has not recorded that: boot the other node only while node1 runs, or it may serve old data",
+            |s| copy(s, CopyState::Alone).risk = Some(ReplicaRisk::Unrecorded),
+        ),
+        ("the third node has not yet recorded that both replicas of data are current", |s| {
+            copy(s, CopyState::Synced).keeping = Some(Keeping::NotYet);
+        }),
         (
             "the witness 192.168.0.5 has not answered for 12 s: if half of the nodes fail, the \
              rest has no quorum",
@@ -608,7 +683,7 @@ fn largest() -> Status {
     };
     status.strangers.resize(kodo_node::limits::VIPS, stranger);
     let resync = Some(Resync { done: u8::MAX, left: Some(Now::MAX) });
-    let copy = CopyStatus { state: CopyState::Alone, asks: true };
+    let copy = CopyStatus { state: CopyState::Alone, asks: true, ..CopyStatus::default() };
     let facts = VolumeFacts {
         size: u64::MAX,
         resync,
@@ -619,7 +694,15 @@ fn largest() -> Status {
         usage: Some(kodo_node::io::Usage { free: u64::MAX, used: u8::MAX, errors: u32::MAX }),
         ..VolumeFacts::default()
     };
-    let volume = VolumeStatus { name: name.clone(), copy, mounted: true, facts };
+    let volume = VolumeStatus {
+        name: name.clone(),
+        peer: Some(name.clone()),
+        copy,
+        mounted: true,
+        facts,
+        risk: Some(ReplicaRisk::Unrecorded),
+        keeping: Some(Keeping::OlderRelease),
+    };
     status.volumes.resize(kodo_node::limits::VOLUMES, volume);
     group.waits_for = Some(name.clone());
     group.stuck_on = Some(name.clone());

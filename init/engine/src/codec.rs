@@ -208,7 +208,7 @@ pub struct Beat {
     pub core: Core,
     /// Its echoes.
     pub hears: Vec<Hears, { 2 * limits::NODES }>,
-    /// Some of the operator registers it knows.
+    /// Its statements about volumes, and some of the operator registers it knows.
     pub registers: Vec<Register, { limits::REGISTERS }>,
 }
 
@@ -283,7 +283,7 @@ impl Codec {
             }
             bytes[count] += 1;
         }
-        for register in registers {
+        for register in registers.take(limits::REGISTERS) {
             if !append(&mut bytes[..room], &mut end, &register) {
                 break;
             }

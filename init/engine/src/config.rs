@@ -396,7 +396,7 @@ impl Config {
     }
 
     /// On how many nodes a resource of this file may be active.
-    pub(crate) fn exclusivity(&self, resource: ResourceId) -> Exclusivity {
+    pub fn exclusivity(&self, resource: ResourceId) -> Exclusivity {
         self.resources[resource.index()].exclusivity
     }
 

@@ -5,7 +5,6 @@
 
 use crate::claims::Claim;
 use crate::config;
-use crate::engine::copies::Copies;
 use crate::limits;
 use crate::operator::Stamp;
 use crate::surface::{Phase, Reason, RunState};
@@ -104,8 +103,6 @@ pub(crate) struct Group {
     /// The score in this node's heartbeats. `None` while the instance must not, or cannot, be
     /// promoted.
     pub(crate) fit: Option<i16>,
-    /// The copies of its mirrored data, if it has any.
-    pub(crate) copies: Copies,
     /// Whether this node reaches the servers of its balancers and routes.
     pub(crate) servers: crate::engine::Servers,
 }
@@ -139,7 +136,6 @@ impl Group {
             awaits: None,
             promotion: 0,
             fit: None,
-            copies: Copies::new(Now::ZERO),
             servers: Default::default(),
         }
     }

@@ -11,6 +11,7 @@
 //! | [`operator`], [`claims`], [`placement`] | operators' orders, tenures, where groups run |
 //! | `peer`, `twin`, `sends` | identity and freshness |
 //! | [`witness`] | the witness protocol: messages, the witness's decision, the node's side |
+//! | [`record`] | the arbiter's record of a mirrored volume |
 //! | `engine` | the stages: detect, agree, lease, place, run, persist, beat |
 //!
 //! Deliberately absent: I/O, clocks, entropy, allocation, threads, disks.
@@ -30,6 +31,7 @@ mod pauses;
 mod peer;
 pub mod placement;
 mod progress;
+pub mod record;
 pub mod reload;
 mod rng;
 mod schedule;

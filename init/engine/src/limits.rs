@@ -22,8 +22,10 @@ pub const TRIES: usize = 2_000;
 pub const REASONS: usize = 6;
 /// Members of one group: a gateway has an address on each of its LANs.
 pub const MEMBERS: usize = 32;
-/// Resources of a cluster: 64 of each of three kinds, and four volumes.
-pub const RESOURCES: usize = 196;
+/// Volumes of a cluster, of all kinds.
+pub const VOLUMES: usize = 4;
+/// Resources of a cluster: 64 of each of three kinds, and the volumes.
+pub const RESOURCES: usize = 3 * 64 + VOLUMES;
 /// The budget of a network path in bytes, unless the cluster needs more ([`crate::codec::budget`]).
 /// A path with less is narrow. It is part of every cluster file's hash.
 pub const FRAME: usize = 1280;
@@ -37,6 +39,10 @@ pub const BEATS_PER_DEADTIME: usize = 64;
 /// How long after the loss of its carrier a node counts as lost to its clients. The other nodes may
 /// have lost theirs by the same switch, and have reported it by then.
 pub const CUT_OFF: Now = Now::from_millis(20);
+
+/// Ports that fail or return within this time are one event for a group with data, as when their
+/// switch reboots. Moving such a group costs a restart of its members.
+pub const SWITCH_SETTLES: Now = Now::from_secs(5);
 
 /// Heartbeats in the ring of send times. Extra heartbeats come at most four times as often as
 /// ordinary ones, and the ring must always span a deadtime.
@@ -94,9 +100,11 @@ pub const MARKS: usize = 64;
 /// Operators' registers: standby and quarantine per node; preference, cleanup and "unmanaged" per
 /// group; maintenance; the cluster file; the marks.
 pub const REGISTERS: usize = 2 * NODES + 3 * GROUPS + 2 + MARKS;
+/// Registers in a table on disk: the operators', and two statements about each volume.
+pub const STORED: usize = REGISTERS + 2 * VOLUMES;
 /// Bytes of the table of all registers on disk. [`crate::table`] asserts that a full table fits,
 /// and `kodo-node` that it fits a slot.
-pub const STATE: usize = 7500;
+pub const STATE: usize = 7700;
 /// An unread state partition is an alert this long after the kernel's boot. Slow firmware on a
 /// storage controller takes ten seconds.
 pub const STATE_UNREAD: Now = Now::from_secs(20);
@@ -133,13 +141,17 @@ pub const POWER_AGAIN: Now = Now::from_secs(5);
 pub const FENCE_AGAIN: Now = Now::from_secs(30);
 /// Time after which a copy that still asks gets its answer again.
 pub const ANSWER_AGAIN: Now = Now::from_secs(1);
+/// Time in which the replication notices that its connection is lost, or that it is back.
+pub const FREEZE_NOTICED: Now = Now::from_millis(2500);
+/// Time in which replicas connect again once their nodes reach each other.
+pub const RECONNECT: Now = Now::from_secs(10);
 /// No right to promote is lengthened beyond this. Writes may be frozen for as long, and `kodo check`
 /// allows a minute.
 pub const LONG_RIGHT: Now = Now::from_secs(50);
 /// The longest time in a file. Sums with the uptime cannot overflow.
 pub const LONGEST: Now = Now::from_secs(100 * 365 * 24 * 3600);
 /// Bytes of the longest message between a node and a witness; proven by test.
-pub const WITNESS: usize = 96;
+pub const WITNESS: usize = 160;
 /// Incarnations of nodes that a witness remembers in one cluster: each node's present one, and as
 /// many again that ended, or were refused as a second machine, within one W.
 pub const WITNESS_LIVES: usize = 2 * NODES;

@@ -1,7 +1,7 @@
-//! A small seeded generator that spreads retries in time. Not for identities or secrets.
+//! A small seeded generator for the times of retries and the ids of records. Not for secrets.
 
 /// SplitMix64 (Steele, Lea, Flood: "Fast splittable pseudorandom number generators").
-#[derive(Clone, Debug, Hash)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub(crate) struct Rng(u64);
 
 impl Rng {
@@ -15,6 +15,11 @@ impl Rng {
         let z = (self.0 ^ (self.0 >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         let z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
         z ^ (z >> 31)
+    }
+
+    /// The next 32 bits.
+    pub(crate) fn bits(&mut self) -> u32 {
+        u32::try_from(self.next() >> 32).unwrap_or(0)
     }
 
     /// A duration between half of `full` and `full`.

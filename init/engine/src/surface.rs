@@ -108,6 +108,42 @@ pub struct CopyStatus {
     /// Its writes are frozen, or it waits to become the primary: it asks whether the other copy may
     /// be marked as outdated. [`Effect::GoAlone`] is the answer.
     pub asks: bool,
+    /// Its requests wait for a disk, here or on the other node.
+    pub is_stalled: bool,
+    /// It may have writes that the other replica lacks. Without the mark, the other one's disk has failed.
+    pub is_ahead: bool,
+    /// The replication's name for the data that both replicas had when they were last in sync.
+    pub data_id: u32,
+}
+
+/// What keeps a replica that is not in sync from serving, or from being the only one that can.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum ReplicaRisk {
+    /// It is current, and serves once the other node can no longer take over.
+    AwaitsTakeover,
+    /// It has a right to promote, which only the arbiter can confirm.
+    AwaitsArbiter,
+    /// The arbiter has recorded that the other replica writes alone.
+    LeftBehind,
+    /// Nothing shows whether it is current, or nothing can end the other replica's right.
+    Unproven,
+    /// It writes alone, and neither the arbiter nor the other node knows that.
+    Unrecorded,
+}
+
+/// How the arbiter keeps the record of a mirrored volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Keeping {
+    /// The record outlasts a reboot of the arbiter.
+    OnDisk,
+    /// The arbiter has no state directory or state partition.
+    InMemory,
+    /// There is no record, or it does not name both replicas although they are in sync.
+    NotYet,
+    /// The witness cannot write to its state directory.
+    Failing,
+    /// The arbiter or the other node runs a release without records.
+    OlderRelease,
 }
 
 /// Whether a copy may be used.

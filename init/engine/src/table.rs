@@ -27,7 +27,7 @@ const SERIAL: usize = 6;
 const REGISTER: usize = crate::codec::REGISTER;
 
 const _: () = assert!(
-    HEADER + SERIAL + limits::REGISTERS * REGISTER + MAC <= limits::STATE,
+    HEADER + SERIAL + limits::STORED * REGISTER + MAC <= limits::STATE,
     "a full table fits"
 );
 
@@ -39,8 +39,8 @@ pub type Block = Vec<u8, { limits::STATE }>;
 pub struct Table {
     /// Grows with every write on one node.
     pub serial: u64,
-    /// The orders, in any order.
-    pub registers: Vec<Register, { limits::REGISTERS }>,
+    /// The orders, and the statements about volumes.
+    pub registers: Vec<Register, { limits::STORED }>,
 }
 
 /// Why bytes from a disk are no table of this cluster.

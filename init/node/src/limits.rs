@@ -8,7 +8,7 @@ pub const NICS: usize = 16;
 /// IPv6 addresses of all VIPs. The kernel's time to bind them grows with the square.
 pub const VIP_ADDRESSES_IPV6: usize = 256;
 /// Volumes and synced directories of a cluster: one for each service that keeps data of its own.
-pub const VOLUMES: usize = 4;
+pub const VOLUMES: usize = kodo_engine::limits::VOLUMES;
 /// Bytes of the reason why an order stays open: five of the longest names and some text.
 pub const WHY: usize = 320;
 /// Bytes of the reason why a node is ill: a sensor's name, its reading and its limit.

@@ -292,6 +292,7 @@ impl Node {
     /// Runs all timers. The engine comes last, so that it decides on the newest reports.
     fn timer(&mut self) {
         self.netstack.handle_timer(self.now);
+        self.spare_blocked();
         self.supervisor.handle_timer(self.now);
         while let Some(action) = self.requests.overdue(self.now) {
             self.acted(&action, Err(ActError::Overdue));

@@ -69,6 +69,13 @@ impl Requests {
         }
     }
 
+    /// Lets the answers to some requests come until then at least.
+    pub(crate) fn extend(&mut self, until: Now, is_meant: impl Fn(&Action) -> bool) {
+        for waiting in self.waiting.iter_mut().filter(|waiting| is_meant(&waiting.action)) {
+            waiting.until = waiting.until.max(until);
+        }
+    }
+
     /// Removes one request whose answer is overdue.
     pub(crate) fn overdue(&mut self, now: Now) -> Option<Action> {
         let overdue = |waiting: &Waiting| waiting.until <= now;

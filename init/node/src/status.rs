@@ -96,12 +96,18 @@ impl Status {
 pub struct VolumeStatus {
     /// From the cluster file.
     pub name: Name,
+    /// The node with the other replica, if it is mirrored.
+    pub peer: Option<Name>,
     /// The state of the copy here.
     pub copy: CopyStatus,
     /// Whether it is mounted here.
     pub mounted: bool,
     /// Its size, and how its copies differ.
     pub facts: VolumeFacts,
+    /// What its replica waits for or risks, unless it is in sync.
+    pub risk: Option<kodo_engine::surface::ReplicaRisk>,
+    /// How the arbiter keeps its record.
+    pub keeping: Option<kodo_engine::surface::Keeping>,
 }
 
 /// The cluster file that follows the active one.

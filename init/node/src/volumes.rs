@@ -5,6 +5,7 @@
 
 use kodo_engine::ResourceId;
 use kodo_engine::surface::Reason;
+use kodo_resource::service::ServiceIndex;
 use kodo_resource::volume::{Cue, Step, Volume};
 
 use crate::config::Target;
@@ -48,6 +49,27 @@ impl Node {
         }
     }
 
+    /// Begins the time limits again of the services and mounts that wait for a volume.
+    pub(crate) fn spare_blocked(&mut self) {
+        let engine = &self.config.engine;
+        let blocked = engine.group_ids().filter(|id| self.engine.is_blocked_by_volume(*id));
+        for resource in blocked.flat_map(|id| &engine.groups[id.index()].members) {
+            let file = &engine.resources[resource.index()];
+            let until = self.now + file.start_timeout.max(file.stop_timeout);
+            let target = self.target(*resource);
+            if let Target::Service(service) = target {
+                self.supervisor.spare(self.now, ServiceIndex(service.0));
+            }
+            self.requests.extend(until, |action| match *action {
+                Action::Mount(id, _) | Action::Unmount(id) => target == Target::Volume(id),
+                Action::Spawn(id, _) | Action::Terminate(id) | Action::Kill(id) => {
+                    target == Target::Service(id)
+                }
+                _ => false,
+            });
+        }
+    }
+
     /// Notes facts for the status.
     pub(crate) fn volume_facts(&mut self, id: VolumeId, facts: VolumeFacts) {
         if let Some((_, known)) = self.copies.get_mut(usize::from(id.0)) {
@@ -60,12 +82,17 @@ impl Node {
         let here = |(resource, target): (ResourceId, Target)| {
             let Target::Volume(id) = target else { return None };
             let engine = &self.config.engine;
-            let mut own = engine.groups.iter().filter(|group| group.may_run(engine.me));
-            own.find(|group| group.members.contains(&resource))?;
+            let mut own =
+                engine.group_ids().filter(|id| engine.groups[id.index()].may_run(engine.me));
+            let group = own.find(|id| engine.groups[id.index()].members.contains(&resource))?;
+            let peer = engine.replicas(group).without(engine.me).lowest();
+            let peer = peer.map(|peer| engine.nodes[peer.index()].clone());
             let (copy, facts) = self.copies[usize::from(id.0)];
             let name = engine.resources[resource.index()].name.clone();
             let mounted = self.volumes[usize::from(id.0)] == Volume::Up;
-            Some(VolumeStatus { name, copy, mounted, facts })
+            let (risk, keeping) =
+                (self.engine.replica_risk(resource), self.engine.keeping(resource));
+            Some(VolumeStatus { name, peer, copy, mounted, facts, risk, keeping })
         };
         self.targets().filter_map(here).collect()
     }

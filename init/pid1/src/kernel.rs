@@ -24,6 +24,9 @@ const MOUNTS: [(&str, &str, &str, Guard); 9] = [
 ];
 const OPTIONAL: [&str; 2] = ["pstore", "efivarfs"];
 
+/// As `kernel/hung_task_timeout_secs` below.
+pub(crate) const HUNG_TASK: std::time::Duration = std::time::Duration::from_secs(60);
+
 /// Settings below `/proc/sys`. Those that a kernel lacks are skipped.
 const SETTINGS: [(&str, &str); 37] = [
     // Reset one second after a panic, and turn every serious error into a panic.
@@ -114,6 +117,11 @@ pub(crate) fn settle(notes: &mut Vec<(Class, String)>) {
     if let Err(error) = kodo_sys::machine::ctrl_alt_del_is_a_signal() {
         notes.push((Class::WARN, format!("ctrl-alt-del: {error}")));
     }
+}
+
+/// Sets whether a task that has hung for [`HUNG_TASK`] resets the node.
+pub(crate) fn panic_on_hung_task(panics: bool) -> std::io::Result<()> {
+    fs::write("/proc/sys/kernel/hung_task_panic", if panics { "1" } else { "0" })
 }
 
 /// Returns a fault if the kernel's command line lacks the preemption parameter, or one of the

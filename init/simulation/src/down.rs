@@ -25,6 +25,16 @@ impl Future {
         if self.unmanaged[group.index()] {
             return Some("it stays down because it is unmanaged".to_owned());
         }
+        if let Some(node) = self.old_replicas(group).lowest() {
+            let name = &self.config.nodes[node.index()];
+            let has_arbiter = self.config.arbiter(self.config.replicas(group)).is_some();
+            let hint = if has_arbiter && !self.config.keeps_state {
+                "; this assumes no state partition, but a node that boots from kodo.img has one"
+            } else {
+                ""
+            };
+            return Some(format!("it stays down because the replica on {name} may be old{hint}"));
+        }
         let nodes = self.retried_on(group).iter().map(|node| &self.config.nodes[node.index()]);
         let nodes: Vec<_> = nodes.collect();
         (!nodes.is_empty())

@@ -10,6 +10,7 @@
 mod cases;
 mod down;
 mod file;
+mod replicas;
 mod running;
 mod words;
 
@@ -49,6 +50,8 @@ pub struct Future {
     changed: Vec<bool>,
     /// An instance that has just failed and is restarting.
     crashed: Option<(GroupId, NodeId)>,
+    /// For each group with a mirrored volume, the replicas that can prove alone that they are current.
+    current: Vec<NodeSet>,
     /// Nothing was placed yet, so a group without a place must be reported.
     fresh: bool,
     /// Nodes that operators confirmed as dead. Their votes do not count.
@@ -126,6 +129,7 @@ impl Future {
             once: vec![false; groups],
             changed: vec![false; groups],
             crashed: None,
+            current: config.group_ids().map(|id| replicas::after_boot(&config, id)).collect(),
             fresh: true,
             written_off: NodeSet::EMPTY,
             decided: true,
@@ -223,6 +227,7 @@ impl Future {
                 nodes.found = nodes.found.without(node);
                 nodes.lost = nodes.lost.with(node);
                 nodes.unsteady = nodes.unsteady.with(node);
+                return Ok(self.switch_remark(node));
             }
             Event::RegainClients => {
                 let node = node?;
@@ -299,6 +304,8 @@ impl Future {
     }
 
     fn fail(&mut self, node: NodeId) {
+        self.replicate();
+        self.forget_rights(node);
         let nodes = &mut self.nodes;
         for set in [
             &mut nodes.members,
@@ -406,7 +413,7 @@ impl Future {
             _ => NodeSet::EMPTY,
         };
         let state = |(n, state): (usize, &State)| State {
-            unfit: state.unfit.union(lacking(n)),
+            unfit: state.unfit.union(lacking(n)).union(self.old_replicas(GroupId::from_index(n))),
             running: state.holders,
             known: nodes.members,
             unwell: unwell(n),
@@ -439,6 +446,7 @@ impl Future {
             true => self.arrange_all(),
             false => self.give_up(),
         };
+        self.replicate();
         news.into_iter().chain(done).collect()
     }
 

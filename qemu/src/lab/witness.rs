@@ -5,7 +5,7 @@
 
 use std::io::{BufRead as _, BufReader};
 use std::net::{Ipv4Addr, SocketAddr};
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
 use std::sync::Arc;
 
@@ -37,7 +37,7 @@ pub(super) struct Attendant {
 
 impl Lab {
     /// Starts the witness at its address in `boot.json`. After [`Lab::stop_witness`] it can start
-    /// again, and has forgotten everything.
+    /// again, and has forgotten its votes. Its state directory is among the lab's files.
     ///
     /// Fails if the cluster has no witness, if its address is not on the nodes' first LAN, or if it
     /// runs already.
@@ -51,7 +51,7 @@ impl Lab {
         }
         self.note("the witness starts");
         let listen = known.unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
-        let (child, at) = launch(program, listen, &self.core)?;
+        let (child, at) = launch(program, listen, &self.place.dir().join(NAME), &self.core)?;
         let child = Some(child);
         *attendant = Some(Attendant { at, child });
         match known {
@@ -98,11 +98,14 @@ impl Drop for Attendant {
 fn launch(
     program: &WitnessProgram,
     listen: SocketAddr,
+    state: &Path,
     core: &Arc<Core>,
 ) -> Result<(Child, SocketAddr)> {
     let mut child = Command::new(&program.program)
         .args(&program.arguments)
         .args(["--listen", &listen.to_string()])
+        // A witness of an older release would refuse `--state`.
+        .env("STATE_DIRECTORY", state)
         .stdin(Stdio::null())
         .stdout(Stdio::piped())
         .spawn()

@@ -192,7 +192,7 @@ impl Story {
         self
     }
 
-    /// Starts the cluster's witness again after it was killed. It has forgotten everything.
+    /// Starts the cluster's witness again after it was killed. It has forgotten its votes.
     pub fn start_witness(&self, cluster: Cluster) {
         let started = self.lab.start_witness(&witness(cluster));
         started.unwrap_or_else(|error| panic!("{error}"));

@@ -37,8 +37,8 @@ struct Copy {
     flag: Flag,
     /// It has every acknowledged write.
     newest: bool,
-    /// It was in sync in this incarnation, or counts alone.
-    current: bool,
+    /// The other copy has asked or been a primary, since this one became the primary.
+    is_overtaken: bool,
     role: DrbdRole,
     /// The engine let it go on alone. The flag is on its way to the disk.
     going: bool,
@@ -67,7 +67,7 @@ impl Copies {
         let copy = Copy {
             flag: Flag::Pair,
             newest: true,
-            current: false,
+            is_overtaken: false,
             role: DrbdRole::Secondary,
             going: false,
             leaving: false,
@@ -104,12 +104,12 @@ impl Copies {
             Flag::Pair => CopyState::Unsure,
         };
         let asks = matches!(copy.role, DrbdRole::Frozen | DrbdRole::Waiting) && !copy.going;
-        CopyStatus { state, asks }
+        CopyStatus { state, asks, ..CopyStatus::default() }
     }
 
-    /// Whether a node's copy is frozen. It cannot be unmounted.
-    pub(crate) fn is_frozen(&self, n: usize) -> bool {
-        self.copies.get(n).is_some_and(|copy| copy.role == DrbdRole::Frozen)
+    /// Whether the other node has begun to take a node's volume over. Only that explains a reset.
+    pub(crate) fn is_overtaken(&self, n: usize) -> bool {
+        self.copies.get(n).is_some_and(|copy| copy.is_overtaken)
     }
 }
 
@@ -128,7 +128,6 @@ impl World<'_> {
             Link::From(source) => {
                 disks.copies[1 - source].newest = disks.copies[source].newest;
                 disks.copies[1 - source].flag = Flag::Pair;
-                disks.copies[1 - source].current = true;
                 disks.link = Link::Synced;
                 self.state.judge.mark(Mark::Resynced);
             }
@@ -195,9 +194,10 @@ impl World<'_> {
             // The other engine is gone, but its kernel still replicates. This freezes it.
             disks.disconnect();
         }
+        disks.copies[1 - n].is_overtaken = other != DrbdRole::Secondary;
         let copy = &mut disks.copies[n];
-        let unusable = !copy.current && copy.flag != Flag::Alone;
-        if unusable || copy.flag == Flag::Partial {
+        copy.is_overtaken = false;
+        if copy.flag == Flag::Partial {
             return self.volume(n, Outcome::StartFailed);
         }
         copy.role = match (disks.link, copy.flag) {
@@ -274,7 +274,6 @@ fn connect(disks: &mut Copies) {
     }
     for (n, copy) in disks.copies.iter_mut().enumerate() {
         copy.going = false;
-        copy.current |= source.is_none_or(|source| source == n);
         if copy.role == DrbdRole::Frozen {
             copy.role = DrbdRole::Primary;
         }

@@ -34,8 +34,11 @@ pub enum Move {
     Pause(usize),
     /// A machine's loop stands still. Its clock and its kernel go on.
     Stall(usize),
-    /// The witness's program is restarted.
-    Restart,
+    /// The witness's program is restarted, with its records or without them.
+    Restart {
+        /// It finds them on its disk.
+        keeps_records: bool,
+    },
     /// An operator moves the group to a node.
     Order(usize),
 }
@@ -94,7 +97,7 @@ impl Setting {
             .chain(crash)
             .chain(pause)
             .chain(stall)
-            .chain([Move::Restart])
+            .chain([true, false].map(|keeps_records| Move::Restart { keeps_records }))
             .chain((0..self.nodes).map(Move::Order))
     }
 
@@ -123,7 +126,10 @@ impl Setting {
             Move::Pause(n) => fault && left.pauses > 0 && nodes[n].runs(),
             Move::Stall(n) => fault && left.stalls > 0 && nodes[n].runs(),
             Move::Order(n) => left.moves > 0 && nodes[n].runs() && !nodes[n].acts,
-            Move::Restart => fault && left.arbiter > 0 && state.witness.is_some(),
+            Move::Restart { keeps_records } => {
+                let differs = keeps_records || self.mirrored;
+                fault && left.arbiter > 0 && state.witness.is_some() && differs
+            }
         }
     }
 
@@ -184,10 +190,13 @@ impl Setting {
                 left.moves -= 1;
                 state.flights.insert(0, Flight { at: now, to, what: Cargo::Order });
             }
-            Move::Restart => {
+            Move::Restart { keeps_records } => {
                 left.faults -= 1;
                 left.arbiter -= 1;
-                let again = |old: &Witness| Witness::start(old.life + 1, old.drift, now);
+                let again = |old: &Witness| {
+                    let records = old.granter.records().map(|it| it.filter(|_| keeps_records));
+                    Witness::start(old.life + 1, old.drift, now, records)
+                };
                 state.witness = state.witness.as_ref().map(again);
             }
             Move::Pause(n) => {
@@ -245,7 +254,8 @@ impl fmt::Display for Move {
             Move::Pause(n) => write!(f, "node{} stands still, its clock too", n + 1),
             Move::Stall(n) => write!(f, "the loop of node{} stands still", n + 1),
             Move::Order(n) => write!(f, "the group is moved to node{}", n + 1),
-            Move::Restart => write!(f, "the witness is restarted"),
+            Move::Restart { keeps_records: true } => write!(f, "the witness is restarted"),
+            Move::Restart { keeps_records: false } => write!(f, "the witness is reinstalled"),
         }
     }
 }

@@ -82,7 +82,8 @@ fn begin(setting: &Setting, cast: &Cast, resizing: Option<Resizing>) -> State {
     let mut state = State {
         now: 0,
         nodes: nodes.collect(),
-        witness: (setting.policy == Policy::Witness).then(|| Witness::start(1, cast.witness, 0)),
+        witness: (setting.policy == Policy::Witness)
+            .then(|| Witness::start(1, cast.witness, 0, Default::default())),
         copies: setting.mirrored.then(Copies::new),
         resizing,
         flights: Vec::new(),
@@ -315,7 +316,8 @@ pub fn search(
         longest: counts.longest.load(Ordering::Relaxed),
         slowest: counts.slowest.load(Ordering::Relaxed),
         took,
-        finished: violation.is_none() && checker.is_done(),
+        // The checker also counts as done when its time is up.
+        finished: violation.is_none() && limit.is_none_or(|limit| took < limit),
         violation,
         reached: Mark::ALL
             .iter()

@@ -236,7 +236,6 @@ impl Setting {
                 exclusivity,
                 spec_hash: 0,
                 start_timeout: Duration::from_secs(5),
-                // A frozen volume ends only by this, and the cluster must still settle in time.
                 stop_timeout: Duration::from_secs(3),
             })
             .collect(),
@@ -263,7 +262,7 @@ impl Setting {
             colocations: Default::default(),
             orders: Default::default(),
             quarantine: None,
-            keeps_state: false,
+            keeps_state: self.mirrored,
             smaller: None,
         }
     }

@@ -7,6 +7,7 @@ use std::hash::{Hash, Hasher};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use kodo_engine::record::Table;
 use kodo_engine::surface::{CopyStatus, Report};
 use kodo_engine::witness::Granter;
 use kodo_engine::{BootId, Engine};
@@ -77,6 +78,8 @@ pub(crate) struct Node {
     pub(crate) acts: bool,
     /// Until when its gate is open, by its own clock.
     pub(crate) gate: u64,
+    /// The table on its state partition.
+    pub(crate) table: Arc<[u8]>,
     /// How fast its clock runs, in parts per thousand.
     pub(crate) drift: i64,
     /// How long after the beginning of a tick it boots.
@@ -97,6 +100,7 @@ impl Node {
             next_ping: 0,
             acts: false,
             gate: 0,
+            table: Arc::default(),
             drift,
             phase,
         }
@@ -148,10 +152,10 @@ pub(crate) struct Witness {
 }
 
 impl Witness {
-    /// A witness that starts at `now` and has forgotten everything.
-    pub(crate) fn start(life: u8, drift: i64, now: u64) -> Witness {
+    /// A witness that starts at `now` and has forgotten its votes.
+    pub(crate) fn start(life: u8, drift: i64, now: u64, records: Table) -> Witness {
         let (hold_off, now) = (Duration::from_nanos(HOLD_OFF), clock(drift, now));
-        Witness { granter: Granter::new(life.into(), hold_off, now), life, drift }
+        Witness { granter: Granter::new(life.into(), hold_off, now, Some(records)), life, drift }
     }
 
     pub(crate) fn clock(&self, now: u64) -> Duration {
@@ -205,6 +209,11 @@ pub(crate) enum Cargo {
     Copy {
         status: CopyStatus,
         life: u8,
+    },
+    /// A table reaches the node's state partition.
+    Written {
+        serial: u64,
+        table: Arc<[u8]>,
     },
     /// The ping group's answer to a request of this local time.
     Pong {

@@ -7,10 +7,15 @@ use crate::judge::Mark;
 use crate::resize::Resize;
 use crate::setting::{Budget, Cast, Pace, Policy, Setting, Start, replicated, shapes, torn};
 
-/// The models of `cargo xtask model`: five minutes on two processors.
+/// The models of `cargo xtask model`: ten minutes on two processors.
 #[must_use]
 pub fn quick() -> Vec<Setting> {
     let settled = |name, policy, budget| Setting { budget, ..model(name, policy) };
+    let volume = |name, budget| Setting {
+        mirrored: true,
+        shapes: replicated(),
+        ..settled(name, Policy::Witness, budget)
+    };
     vec![
         Setting { start: Start::Cold, ..settled("pair-accept-boot", Policy::Accept, NOTHING) },
         settled("pair-accept", Policy::Accept, budget(2, [2, 1, 0, 0, 0])),
@@ -21,11 +26,9 @@ pub fn quick() -> Vec<Setting> {
             pace: Pace::Prompt,
             ..settled("pair-ping-prompt", Policy::Ping, budget(2, [1, 0, 0, 0, 1]))
         },
-        Setting {
-            mirrored: true,
-            shapes: replicated(),
-            ..settled("pair-volume", Policy::Witness, budget(1, [1, 1, 0, 0, 1]))
-        },
+        volume("pair-volume", budget(1, [1, 1, 0, 0, 1])),
+        volume("pair-volume-cut", budget(2, [1, 1, 0, 0, 0])),
+        volume("pair-volume-crashes", budget(2, [0, 2, 0, 0, 1])),
         settled("pair-fence", Policy::Fence, budget(1, [1, 1, 0, 0, 0])),
         settled("pair-move", Policy::Witness, Budget { moves: 1, ..budget(1, [1, 1, 0, 1, 0]) }),
         resizing("grow", Resize::Grow, false),
@@ -63,6 +66,7 @@ pub fn deep() -> Vec<Setting> {
         prompt("three-quorum-prompt", Policy::Quorum),
         moved(2, model("pair-move", Policy::Witness)),
         mirrored("pair-volume", Policy::Witness),
+        mirrored("fence-volume", Policy::Fence),
         moved(1, mirrored("pair-volume-move", Policy::Witness)),
         moved(1, mirrored("voter-volume-move", Policy::Quorum)),
         resizing("grow", Resize::Grow, true),
@@ -74,13 +78,8 @@ pub fn deep() -> Vec<Setting> {
     ];
     let both = |cluster: Setting| {
         let with = |faults: u8, walks: Option<u64>| {
-            // A pause of a replica's node that is shorter than a round trip goes unnoticed.
             // A paused node refuses a peer that has rebooted, while the third node is kept out.
-            let pauses = if cluster.mirrored || (cluster.resize.is_some() && faults > 1) {
-                0
-            } else {
-                faults
-            };
+            let pauses = if cluster.resize.is_some() && faults > 1 { 0 } else { faults };
             let arbiter = if cluster.resize.is_some() { 0 } else { faults };
             let budget = Budget {
                 moves: cluster.budget.moves,
@@ -160,7 +159,8 @@ impl Setting {
         }
         if self.policy == Policy::Fence {
             marks.push(Mark::Fenced);
-        } else if self.policy != Policy::Accept {
+        } else if self.policy != Policy::Accept && (!self.mirrored || budget.faults > 1) {
+            // After one fault, the witness's vote for a frozen volume always comes in time.
             marks.push(Mark::LeaseEnded);
         }
         if budget.pauses > 0 && self.policy != Policy::Fence {

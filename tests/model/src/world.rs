@@ -143,6 +143,10 @@ impl World<'_> {
         self.state.nodes[n].brain = Some(Arc::new(Brain::new(engine)));
         self.input(n, |engine, now| engine.handle_carrier(now, LINK, true));
         self.input(n, |engine, now| engine.handle_gate(now, true));
+        if self.setting.mirrored {
+            let table = Arc::clone(&self.state.nodes[n].table);
+            self.input(n, |engine, now| engine.handle_state(now, [&table, &[]]));
+        }
     }
 
     /// Delivers the messages that have arrived.
@@ -181,6 +185,10 @@ impl World<'_> {
         let Ok(answer) = witness.granter.judge(witness.clock(now), &question) else {
             return;
         };
+        // The next answer shows it.
+        if let Some(table) = witness.granter.unstored() {
+            witness.granter.handle_stored(Some(table));
+        }
         if answer.word != Word::Idle {
             self.say(from, || format!("the witness says {:?}", answer.word));
         }
@@ -261,6 +269,10 @@ impl World<'_> {
                     engine.handle_report(now, VOLUME, report.report());
                 });
             }
+            Cargo::Written { serial, table } => {
+                self.state.nodes[n].table = table;
+                self.input(n, |engine, now| engine.handle_written(now, serial, Ok(())));
+            }
             Cargo::Copy { status, life } if life == lives => {
                 self.say(n, || format!("its copy: {status:?}"));
                 self.input(n, |engine, now| engine.handle_copy(now, VOLUME, status));
@@ -335,12 +347,9 @@ impl World<'_> {
                 }
                 Effect::ResetSelf(fatal) => {
                     self.say(n, || format!("resets itself: {fatal:?}"));
-                    // The news that writes go on may still be under way.
-                    let thaws = fatal == kodo_engine::surface::Fatal::VolumeFrozen
-                        && self.state.flights.iter().any(|flight| {
-                            flight.to == n && matches!(flight.what, Cargo::Copy { .. })
-                        });
-                    if !thaws && !self.state.copies.is_some_and(|copies| copies.is_frozen(n)) {
+                    let is_overtaken = fatal == kodo_engine::surface::Fatal::VolumeFrozen
+                        && self.state.copies.is_some_and(|copies| copies.is_overtaken(n));
+                    if !is_overtaken {
                         self.state.judge.resets(n, self.state.now);
                     }
                     self.state.switch_off(n);
@@ -358,12 +367,15 @@ impl World<'_> {
                     assert_eq!(resource, HELD, "the address");
                     self.state.nodes[n].gate = nanos(until);
                 }
+                // It takes a tick, so that a crash can come first.
+                Effect::Persist(serial, table) => {
+                    self.fly(n, TICK, Cargo::Written { serial, table: table[..].into() });
+                }
                 Effect::Fence(_) => self.fence(n),
                 Effect::QueryPower(_) => self.query_power(n),
                 Effect::Adopted(_)
                 | Effect::Prepare(_)
                 | Effect::Announce(_)
-                | Effect::Persist(..)
                 | Effect::FeedWatchdog => {}
             }
         }

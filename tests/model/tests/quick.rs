@@ -4,7 +4,8 @@
 use kodo_tests_model::{narrate, quick, search, shrink};
 
 /// These take minutes. They are left to `cargo xtask model`.
-const LARGEST: [&str; 2] = ["pair-ping", "three-quorum-torn"];
+const LARGEST: [&str; 4] =
+    ["pair-ping", "pair-volume-cut", "pair-volume-crashes", "three-quorum-torn"];
 const SMALLEST: [&str; 5] =
     ["pair-accept-boot", "pair-accept", "pair-volume", "pair-fence", "pair-move"];
 

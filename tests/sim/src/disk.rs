@@ -28,6 +28,11 @@ pub(crate) struct Disk {
 }
 
 impl Disk {
+    /// Whether PID 1 waits for it.
+    pub(crate) fn is_busy(&self) -> bool {
+        self.wanted || self.writing.is_some()
+    }
+
     /// Ends a write under way: it is complete, missing or torn, because it was not confirmed.
     pub(crate) fn loses_power(&mut self, rng: &mut Rng) {
         self.wanted = false;

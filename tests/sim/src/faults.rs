@@ -38,6 +38,7 @@ impl World {
                 self.active[at] = true;
                 self.injectors[at] = match fault {
                     Fault::Flap(..) => Some(Injector::Flap { down: false }),
+                    Fault::CrashLoop(..) => Some(Injector::Crashes),
                     Fault::Replay { .. }
                     | Fault::Forge { .. }
                     | Fault::Junk { .. }
@@ -46,9 +47,6 @@ impl World {
                 };
                 if self.injectors[at].is_some() {
                     self.queue.after(Duration::ZERO, Event::Inject(at));
-                }
-                if matches!(fault, Fault::Pause(_) | Fault::WitnessPause | Fault::WitnessDark) {
-                    self.doubt_copies(None);
                 }
                 if let Fault::Cut(wire) = fault {
                     self.switch.unplugged(wire);
@@ -77,6 +75,7 @@ impl World {
                 let token = self.facts.asked(id, wish);
                 return self.later(id, Duration::ZERO, Happening::Staged(token, file));
             }
+            Wish::Vouch => return self.vouch(id),
             Wish::Adopt(file) => command(Command::Adopt(self.files.of(file).file_hash())),
             Wish::Move(to) => command(Command::Move(GROUP, node(to), false)),
             Wish::MoveOf(group, to) => {

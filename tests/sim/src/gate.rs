@@ -68,7 +68,9 @@ impl World {
             return self.check_inside(vip);
         }
         if old.has_lapsed(local) {
-            self.checks.lease_lapsed(now, id, old.is_shared(local), self.has_only_slow_path(id));
+            // A port that is still negotiating sends no pings.
+            let lacks_path = self.has_only_slow_path(id) || !self.machines[id].ports[0].carrier;
+            self.checks.lease_lapsed(now, id, old.is_shared(local), lacks_path);
             let is_last = self.facts.starters.get(&group) == Some(&id);
             self.facts.interrupted.extend((is_last && !gate.is_open(local)).then_some((group, id)));
         }

@@ -35,6 +35,8 @@ pub(crate) enum Injector {
     Flap { down: bool },
     /// A source of injected frames.
     Frames,
+    /// A service that keeps crashing.
+    Crashes,
 }
 
 /// Recordings of the wires.
@@ -148,6 +150,10 @@ impl World {
                 }
                 self.switch.unplugged(wire);
                 self.refresh();
+                period
+            }
+            Fault::CrashLoop(id, period) => {
+                self.crash_services(id);
                 period
             }
             Fault::Replay { to, what, every } => {

@@ -56,6 +56,8 @@ pub(crate) struct Machine {
     pub(crate) dying: bool,
     /// PID 1 will not run again in this incarnation.
     pub(crate) hung: bool,
+    /// An operator has told this incarnation to shut down.
+    pub(crate) is_shutting_down: bool,
     /// PID 1 is being woken up late.
     pub(crate) napping: bool,
     /// This incarnation has been in a view with another node.
@@ -128,6 +130,8 @@ pub(crate) struct Ills {
     pub(crate) dead_net: bool,
     pub(crate) refused_net: bool,
     pub(crate) hung_disk: bool,
+    pub(crate) stalled_volume: bool,
+    pub(crate) failed_volume: bool,
     pub(crate) no_servers: bool,
     pub(crate) no_session: bool,
     pub(crate) deaf_speaker: bool,
@@ -153,6 +157,8 @@ impl Ills {
                 Fault::DeadNet(m) if *m == me => ills.dead_net = true,
                 Fault::RefusedNet(m) if *m == me => ills.refused_net = true,
                 Fault::HungDisk(m) if *m == me => ills.hung_disk = true,
+                Fault::StalledVolume(m) if *m == me => ills.stalled_volume = true,
+                Fault::FailedVolume(m) if *m == me => ills.failed_volume = true,
                 Fault::NoServers(m) if *m == me => ills.no_servers = true,
                 Fault::NoSession(m) if *m == me => ills.no_session = true,
                 Fault::DeafSpeaker(m) if *m == me => ills.deaf_speaker = true,
@@ -200,6 +206,7 @@ impl Machine {
             ills: Ills::default(),
             dying: false,
             hung: false,
+            is_shutting_down: false,
             napping: false,
             has_met: false,
             frames: 0,
@@ -227,6 +234,7 @@ impl Machine {
         self.disk.loses_power(&mut self.rng);
         self.dying = false;
         self.hung = false;
+        self.is_shutting_down = false;
         self.napping = false;
         self.has_met = false;
         self.deferred.clear();

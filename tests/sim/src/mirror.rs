@@ -6,14 +6,16 @@
 //! connected, a write is acknowledged only when both copies have it.
 //!
 //! Each machine whose copy accepts writes is assumed to write all the time. The judge counts the
-//! acknowledged writes.
+//! acknowledged writes. [`promise`] has what the nodes owe in return.
+
+mod promise;
 
 use core::time::Duration;
 
 use kodo_node::io::{ActError, Action, CopyState, CopyStatus, Input, Token, VolumeId};
 
 use crate::clock::At;
-use crate::plan::{Machine as Name, Wire};
+use crate::plan::{File, Machine as Name, Wire};
 use crate::queue::Happening;
 use crate::wires::Net;
 use crate::world::World;
@@ -24,6 +26,10 @@ const fn ms(ms: u64) -> Duration {
 
 /// How often a kernel looks at its connection.
 const LOOK: Duration = ms(40);
+/// The helper reports a stall after this time.
+const STALL: Duration = ms(1500);
+/// A primary gives up a connection whose other disk has stalled for this long.
+const KO: Duration = ms(18_000);
 /// The only volume.
 const VOLUME: VolumeId = VolumeId(0);
 
@@ -64,17 +70,30 @@ enum DrbdRole {
 /// One machine's copy.
 #[derive(Clone, Copy, Debug, Default)]
 struct Copy {
-    /// On disk: the mark, and the newest acknowledged write that it has.
+    /// On disk: the mark, the newest acknowledged write that it has, and the generation of its data.
     mark: Mark,
     newest: u64,
+    data_id: u32,
+    /// The other disk has failed, or this copy has written alone, since they were last in sync.
+    is_ahead: bool,
+    /// Both copies were in sync for the stated time, and no exception of promise 16 has occurred since.
+    is_named: bool,
+    /// Since when its disk stalls.
+    stalled_since: Option<At>,
     /// The rest is lost with the power. The driver has the disk.
     attached: bool,
-    /// It was in sync since the boot, or its disk says that it counts alone.
-    current: bool,
-    /// Since the copies were last in sync and their nodes heard each other, the other node has neither
-    /// asked to go on alone, nor had the witness's vote, nor booted. And no arbiter has lost its memory.
-    is_unrivalled: bool,
-    /// Since when both copies are in sync, and all nodes hear each other.
+    /// It has detached the disk, because that is broken.
+    has_failed: bool,
+    /// It has refused the last mount.
+    was_refused: bool,
+    /// The other copy has asked or been a primary, since this one became the primary.
+    is_overtaken: bool,
+    /// Since when, and until when at least, the requests of a primary wait.
+    blocked_since: Option<At>,
+    blocked_until: At,
+    /// The helper has noticed that.
+    is_stalled: bool,
+    /// Since when both copies are in sync, and all machines reach each other.
     calm_since: Option<At>,
     link: Link,
     /// The connection that `link` is about.
@@ -114,6 +133,8 @@ pub(crate) enum Step {
     Cleared(u32),
     /// The disk says that the other copy is outdated.
     Flagged,
+    /// The volume is mounted.
+    Mounted(Token),
     /// The volume is unmounted.
     Unmounted(Token),
     /// PID 1 hears of this state.
@@ -129,7 +150,17 @@ impl Copy {
             _ => CopyState::Unsure,
         };
         let asks = matches!(self.role, DrbdRole::Frozen | DrbdRole::Waiting(_)) && !self.flagging;
-        CopyStatus { state, asks }
+        CopyStatus {
+            state,
+            asks,
+            is_stalled: self.is_stalled,
+            is_ahead: self.is_ahead,
+            data_id: self.data_id,
+        }
+    }
+
+    fn is_synced(&self) -> bool {
+        self.status().state == CopyState::Synced
     }
 
     /// The kernel has lost the other copy. A primary freezes, unless its disk says that the other
@@ -151,7 +182,6 @@ impl World {
 
     /// The machine starts to look for its disk.
     pub(crate) fn attach_copy(&mut self, id: usize) {
-        self.doubt_copies(None);
         if self.mirror.is_some() && id < 2 {
             let wait = self.machines[id].rng.time(ms(50), ms(900));
             self.later(id, wait, Happening::Mirror(Step::Attached));
@@ -160,40 +190,62 @@ impl World {
 
     /// The machine's memory is lost.
     pub(crate) fn forget_copy(&mut self, id: usize) {
-        if let Some(copy) = self.mirror.as_mut().and_then(|mirror| mirror.copies.get_mut(id)) {
-            *copy = Copy { mark: copy.mark, newest: copy.newest, ..Copy::default() };
+        let Some(mirror) = &mut self.mirror else { return };
+        if let Some(copy) = mirror.copies.get_mut(id) {
+            let Copy { mark, newest, data_id, is_ahead, is_named, stalled_since, .. } = *copy;
+            *copy = Copy {
+                mark,
+                newest,
+                data_id,
+                is_ahead,
+                is_named,
+                stalled_since,
+                ..Copy::default()
+            };
         }
+        self.forget_record(id);
     }
 
     pub(crate) fn mirrors(&mut self, id: usize, step: Step) {
         let now = self.now();
+        let ills = self.machines[id].ills;
+        let waits = match step {
+            Step::Look | Step::Told(_) => false,
+            Step::Attached => ills.stalled_volume || ills.failed_volume,
+            Step::Synced(_) => (0..2).any(|id| self.machines[id].ills.stalled_volume),
+            Step::Cleared(_) | Step::Flagged => ills.stalled_volume,
+            Step::Mounted(_) | Step::Unmounted(_) => self.is_blocked(id),
+        };
+        if waits {
+            return self.later(id, LOOK, Happening::Mirror(step));
+        }
         match step {
             Step::Attached => {
-                let copy = self.copy(id);
-                copy.attached = true;
-                copy.current = copy.mark == Mark::Alone;
+                self.copy(id).attached = true;
                 self.later(id, LOOK, Happening::Mirror(Step::Look));
             }
-            Step::Look => {
+            Step::Look if self.look_at_disk(id) => {
                 self.look_at_link(id);
-                self.look_for_calm(id);
+                self.follow_record(id);
                 let wait = LOOK + self.machines[id].rng.time(ms(0), ms(20));
                 self.later(id, wait, Happening::Mirror(Step::Look));
             }
+            Step::Look => {
+                let wait = self.machines[id].rng.time(ms(500), ms(3000));
+                self.later(id, wait, Happening::Mirror(Step::Attached));
+            }
             Step::Synced(session) => self.synced(id, session),
             Step::Cleared(session) => {
-                let knows = self.machines[id].speaks(0, self.now()) || self.is_heard(1 - id, id);
                 let copy = self.copy(id);
                 if copy.session == session && copy.link == Link::Synced {
                     copy.mark = Mark::Pair;
-                    // Without its mark, a node that does not serve needs a report of its partner.
-                    copy.is_unrivalled &= knows;
                 }
             }
             Step::Flagged => {
                 let copy = self.copy(id);
                 if core::mem::take(&mut copy.flagging) {
                     copy.mark = Mark::Alone;
+                    copy.is_ahead = true;
                     if let DrbdRole::Waiting(token) = copy.role {
                         self.mounts(id, token);
                     }
@@ -202,6 +254,7 @@ impl World {
                     self.story.machine(now, id, format_args!("its copy goes on alone"));
                 }
             }
+            Step::Mounted(token) => self.wake_up(id, Happening::Done(token, Ok(()))),
             Step::Unmounted(token) => {
                 self.copy(id).role = DrbdRole::Secondary;
                 self.wake_up(id, Happening::Done(token, Ok(())));
@@ -211,44 +264,50 @@ impl World {
         self.report_copy(id);
     }
 
-    /// Whether a machine's copy has every acknowledged write, and its node has the means to know that.
-    pub(crate) fn is_provably_current(&self, id: usize) -> bool {
-        self.mirror.as_ref().is_some_and(|mirror| {
-            let copy = &mirror.copies[id];
-            copy.newest == mirror.acknowledged
-                && (copy.mark == Mark::Alone || (copy.mark == Mark::Pair && copy.is_unrivalled))
-        })
-    }
-
     /// Whether a machine's status shows its copy as MAY BE OLD.
     pub(crate) fn is_shown_as_unsure(&self, id: usize) -> bool {
         let copy = self.mirror.as_ref().and_then(|mirror| mirror.copies.get(id));
         copy.and_then(|copy| copy.told).is_some_and(|told| told.state == CopyState::Unsure)
     }
 
-    /// Records that the copies of all machines but this one may have been overtaken, for all that
-    /// their nodes can know.
-    pub(crate) fn doubt_copies(&mut self, except: Option<usize>) {
-        let copies = self.mirror.iter_mut().flat_map(|mirror| &mut mirror.copies);
-        for (_, copy) in copies.enumerate().filter(|(id, _)| Some(*id) != except) {
-            (copy.is_unrivalled, copy.calm_since) = (false, None);
-        }
+    /// Whether the requests of a machine's volume wait, so that its service can neither answer nor end.
+    pub(crate) fn is_blocked(&self, id: usize) -> bool {
+        let copy = self.mirror.as_ref().and_then(|mirror| mirror.copies.get(id));
+        copy.is_some_and(|copy| {
+            matches!(copy.role, DrbdRole::Primary | DrbdRole::Frozen)
+                && copy.attached
+                && !self.accepts_writes(id, self.replicates())
+        })
     }
 
-    /// A copy is unrivalled when every node has had the time to learn that both are in sync.
-    fn look_for_calm(&mut self, id: usize) {
-        let now = self.now();
-        let is_calm = self.faults().next().is_none()
-            && (0..2).all(|id| self.copy(id).status().state == CopyState::Synced)
-            && self.machines.iter().any(|machine| machine.speaks(0, now))
-            && self
-                .machines
-                .iter()
-                .all(|machine| machine.has_met && machine.answers() && machine.ports[0].carrier);
-        let news = self.machines[id].config.engine.timing.keepalive * 4;
+    /// Notices requests that wait, and detaches a disk that has failed. False if it has done that.
+    fn look_at_disk(&mut self, id: usize) -> bool {
+        let (now, ills, is_blocked) = (self.now(), self.machines[id].ills, self.is_blocked(id));
+        let timeout = self.files.of(File::Same).volumes[0].disk_timeout;
+        let other = *self.copy(1 - id);
         let copy = self.copy(id);
-        copy.calm_since = is_calm.then(|| copy.calm_since.unwrap_or(now));
-        copy.is_unrivalled |= copy.calm_since.is_some_and(|since| now >= since + news);
+        copy.stalled_since = ills.stalled_volume.then(|| copy.stalled_since.unwrap_or(now));
+        copy.blocked_since = is_blocked.then(|| copy.blocked_since.unwrap_or(now));
+        copy.blocked_until = if is_blocked { now } else { copy.blocked_until };
+        let waits_since = copy.blocked_since.or(copy.stalled_since);
+        copy.is_stalled = waits_since.is_some_and(|since| now >= since + STALL);
+        copy.is_overtaken |= other.role != DrbdRole::Secondary || other.mark == Mark::Alone;
+        let timed_out = copy.stalled_since.filter(|since| now >= *since + timeout);
+        if !ills.failed_volume && timed_out.is_none() {
+            return true;
+        }
+        // Real replication has a moment here in which one copy takes writes alone, without asking.
+        let was_connected = copy.link == Link::Synced && other.session == copy.session;
+        let was_written = copy.role == DrbdRole::Primary || other.role == DrbdRole::Primary;
+        copy.disconnect();
+        (copy.attached, copy.flagging, copy.is_named, copy.is_stalled) =
+            (false, false, false, false);
+        self.copy(id).has_failed = ills.failed_volume
+            || timed_out.is_some_and(|since| self.is_beyond_path_failover(since));
+        self.copy(1 - id).is_ahead |= was_connected && was_written && self.replicates();
+        self.story.machine(now, id, format_args!("its disk is detached"));
+        self.leave(id);
+        false
     }
 
     /// Reports a changed state to PID 1, in order.
@@ -262,9 +321,6 @@ impl World {
             let at = copy.reported;
             self.later(id, at - now, Happening::Mirror(Step::Told(status)));
             self.story.machine(now, id, format_args!("its copy: {status:?}"));
-            if status.asks || status.state == CopyState::Alone {
-                self.doubt_copies(Some(id));
-            }
         }
     }
 
@@ -295,12 +351,16 @@ impl World {
         let other = *self.copy(1 - id);
         let copy = self.copy(id);
         if copy.link == Link::Down {
-            if flows && other.attached && other.link == Link::Down {
+            let stalls = copy.stalled_since.or(other.stalled_since).is_some();
+            if flows && other.attached && other.link == Link::Down && !stalls {
                 self.connect(id);
             }
             return;
         }
-        let broken = !flows || other.session != copy.session || other.link == Link::Down;
+        let is_knocked_out = copy.role == DrbdRole::Primary
+            && other.stalled_since.is_some_and(|since| now >= since + KO);
+        let broken =
+            is_knocked_out || !flows || other.session != copy.session || other.link == Link::Down;
         match (broken, copy.silent) {
             (false, _) => copy.silent = None,
             (true, None) => copy.silent = Some(now + patience),
@@ -315,13 +375,17 @@ impl World {
         let both = [*self.copy(0), *self.copy(1)];
         let marks = both.map(|copy| copy.mark);
         let primary = both.map(|copy| !matches!(copy.role, DrbdRole::Secondary));
-        let equal = both[0].newest == both[1].newest && marks == [Mark::Pair; 2];
+        let equal = both[0].newest == both[1].newest
+            && marks == [Mark::Pair; 2]
+            && both.iter().all(|copy| !copy.is_ahead);
         let source = match marks {
             // Both went on alone. Nobody may choose one of them but an operator.
             [Mark::Alone, Mark::Alone] | [Mark::Partial, Mark::Partial] => return,
             [Mark::Alone, _] | [_, Mark::Partial] => 0,
             [_, Mark::Alone] | [Mark::Partial, _] => 1,
-            _ => usize::from(both[1].newest > both[0].newest),
+            _ => {
+                usize::from((both[1].newest, both[1].is_ahead) > (both[0].newest, both[0].is_ahead))
+            }
         };
         if primary == [true, true] || (!equal && primary[1 - source]) {
             return;
@@ -339,7 +403,7 @@ impl World {
                 false if at == source => Link::Source,
                 false => Link::Target,
             };
-            copy.current |= equal || at == source;
+            copy.is_named &= equal || at == source;
             if !equal {
                 copy.mark = if at == source { Mark::Alone } else { Mark::Partial };
             }
@@ -372,8 +436,9 @@ impl World {
         }
         let copy = self.copy(1 - id);
         (copy.mark, copy.newest, copy.link) = (Mark::Pair, source.newest, Link::Synced);
-        copy.current = true;
-        self.copy(id).link = Link::Synced;
+        (copy.data_id, copy.is_ahead) = (session, false);
+        let copy = self.copy(id);
+        (copy.link, copy.data_id, copy.is_ahead) = (Link::Synced, session, false);
         let wait = self.machines[id].rng.time(ms(1), ms(500));
         self.later(id, wait, Happening::Mirror(Step::Cleared(session)));
         self.report_copy(1 - id);
@@ -396,16 +461,20 @@ impl World {
         }
     }
 
-    /// Whether a machine's copy is frozen. It cannot be unmounted, so only a reset ends its role.
-    pub(crate) fn is_frozen(&self, id: usize) -> bool {
-        let copy = self.mirror.as_ref().and_then(|mirror| mirror.copies.get(id));
-        copy.is_some_and(|copy| copy.role == DrbdRole::Frozen || copy.is_heard_asking)
+    /// An operator vouches for a machine's copy.
+    pub(crate) fn vouch(&mut self, id: usize) {
+        let copy = self.copy(id);
+        if copy.status().asks {
+            return self.copy_goes_alone(id);
+        }
+        copy.mark = Mark::Alone;
+        self.report_copy(id);
     }
 
     /// The volume of a new primary is mounted.
     fn mounts(&mut self, id: usize, token: Token) {
         let wait = self.machines[id].rng.time(ms(5), ms(150));
-        self.later(id, wait, Happening::Done(token, Ok(())));
+        self.later(id, wait, Happening::Mirror(Step::Mounted(token)));
     }
 
     /// The helper mounts or unmounts the volume.
@@ -413,7 +482,8 @@ impl World {
         let refused = Happening::Done(token, Err(ActError::Errno(5)));
         if matches!(action, Action::Unmount(_)) {
             let wait = self.machines[id].rng.time(ms(2), ms(80));
-            match self.copy(id).role {
+            let Copy { role, attached, .. } = *self.copy(id);
+            match role {
                 DrbdRole::Secondary | DrbdRole::Primary => {
                     self.later(id, wait, Happening::Mirror(Step::Unmounted(token)));
                 }
@@ -424,14 +494,20 @@ impl World {
                     self.later(id, ms(0), given_up);
                     self.later(id, wait, Happening::Mirror(Step::Unmounted(token)));
                 }
+                DrbdRole::Frozen if !attached => {
+                    self.later(id, wait, Happening::Mirror(Step::Unmounted(token)));
+                }
                 // The helper hangs until writes go on.
                 DrbdRole::Frozen => self.copy(id).leaving = Some(token),
             }
             return self.report_copy(id);
         }
         let other = *self.copy(1 - id);
-        let copy = *self.copy(id);
-        if !copy.current || copy.mark == Mark::Partial || copy.link == Link::Target {
+        let copy = self.copy(id);
+        copy.was_refused = copy.status().state == CopyState::Unusable;
+        copy.is_overtaken = false;
+        let copy = *copy;
+        if copy.was_refused {
             return self.later(id, ms(1), refused);
         }
         if copy.link == Link::Synced && other.role != DrbdRole::Secondary {
@@ -455,6 +531,7 @@ impl World {
         if self.mirror.is_none() {
             return;
         }
+        self.leave_behind();
         let now = self.now();
         let flows = self.replicates();
         let writes = [0, 1].map(|id| self.machines[id].answers() && self.accepts_writes(id, flows));
@@ -481,8 +558,14 @@ impl World {
     fn accepts_writes(&self, id: usize, flows: bool) -> bool {
         let Some(mirror) = &self.mirror else { return false };
         let [own, other] = [&mirror.copies[id], &mirror.copies[1 - id]];
-        let replicated = flows && other.session == own.session && other.link != Link::Down;
+        let works = |id: usize| {
+            let ills = self.machines[id].ills;
+            mirror.copies[id].attached && !ills.stalled_volume && !ills.failed_volume
+        };
+        let replicated =
+            flows && other.session == own.session && other.link != Link::Down && works(1 - id);
         own.role == DrbdRole::Primary
+            && works(id)
             && match own.link {
                 Link::Synced => replicated,
                 Link::Down | Link::Source => own.mark == Mark::Alone,

@@ -106,6 +106,9 @@ pub struct ClusterPlan {
     /// The first group has a volume that the first two nodes mirror.
     #[serde(default)]
     pub volume: bool,
+    /// The witness has a state directory.
+    #[serde(default)]
+    pub witness_state: bool,
     /// How many millionths the witness's clock runs too fast.
     #[serde(default)]
     pub witness_ppm: i64,
@@ -508,8 +511,14 @@ pub enum Fault {
         /// The networks.
         on: On,
     },
-    /// The witness's host loses its power. It comes back at the end, and has forgotten everything.
+    /// The witness's host loses its power. It comes back at the end, and has forgotten its votes.
     WitnessDark,
+    /// The same, and its state directory is empty afterwards.
+    WitnessWiped,
+    /// The witness is restarted without its state directory, and at the end with it.
+    WitnessWithoutState,
+    /// The witness is restarted at the end, with its state directory from the beginning.
+    WitnessSnapshot,
     /// The witness's host stands still, and so does its clock.
     WitnessPause,
     /// The witness's host stands still, but its clock does not.
@@ -537,6 +546,8 @@ pub enum Fault {
     Stranger,
     /// The service's main process dies, once.
     ServiceCrash(usize),
+    /// It dies again and again, with this period, as when the node lacks memory.
+    CrashLoop(usize, Duration),
     /// The service accepts and never answers.
     ServiceHang(usize),
     /// The service ignores TERM.
@@ -553,8 +564,12 @@ pub enum Fault {
     DeadNet(usize),
     /// The helper cannot bind addresses: EADDRNOTAVAIL.
     RefusedNet(usize),
-    /// The machine's disk does not answer.
+    /// The machine's state partition does not answer.
     HungDisk(usize),
+    /// The disk of the machine's replica does not answer.
+    StalledVolume(usize),
+    /// It answers with errors.
+    FailedVolume(usize),
     /// Nobody reaches the machine's management controller.
     NoFence(usize),
     /// The machine reaches none of the real servers.
@@ -660,6 +675,8 @@ pub enum Wish {
     Restart,
     /// Send the first group's service its reload signal.
     Reload,
+    /// Let the replica on this machine write alone.
+    Vouch,
     /// Kill the services, as a drill.
     Drill,
 }
@@ -712,6 +729,7 @@ impl Fault {
             | Fault::Stuck(at)
             | Fault::Sluggish(at, _)
             | Fault::ServiceCrash(at)
+            | Fault::CrashLoop(at, _)
             | Fault::ServiceHang(at)
             | Fault::IgnoreTerm(at)
             | Fault::Unkillable(at)
@@ -721,6 +739,8 @@ impl Fault {
             | Fault::DeadNet(at)
             | Fault::RefusedNet(at)
             | Fault::HungDisk(at)
+            | Fault::StalledVolume(at)
+            | Fault::FailedVolume(at)
             | Fault::NoFence(at)
             | Fault::NoServers(at)
             | Fault::NoSession(at)
@@ -742,6 +762,9 @@ impl Fault {
             Fault::EatHeartbeats
             | Fault::Apart { .. }
             | Fault::WitnessDark
+            | Fault::WitnessWiped
+            | Fault::WitnessWithoutState
+            | Fault::WitnessSnapshot
             | Fault::WitnessPause
             | Fault::WitnessStall
             | Fault::Flood(..)

@@ -24,6 +24,8 @@ pub(crate) enum Event {
     PowerOn(usize, u32),
     Host(Rc<Frame>),
     Witness(Rc<Frame>),
+    /// This write of the witness is on its disk.
+    WitnessWritten(u32),
     /// The client sends its next requests.
     Client,
     /// The router looks at its sessions.

@@ -4,7 +4,9 @@ use core::time::Duration;
 
 use kodo_node::Node;
 use kodo_node::fact::EventKind;
-use kodo_node::io::{Drill, Halt, Input, Line, Output, Port, ProbeError, ServiceId};
+use kodo_node::io::{
+    Action, Drill, Finding, Halt, Input, Line, Output, Port, ProbeError, ServiceId,
+};
 
 use crate::decisions;
 use crate::helpers::group_of;
@@ -38,7 +40,7 @@ impl World {
             Happening::Reset => return self.reset(id, "as asked"),
             Happening::PowerOff => return self.power_off(id, "as asked"),
             Happening::WatchdogDue => return self.watchdog_due(id),
-            _ if machine.dying || machine.node.is_none() => return,
+            _ if self.machines[id].dying || self.machines[id].node.is_none() => return,
             Happening::Restores(target) => return self.power_on(target),
             Happening::NetActs => return self.net_acts(id),
             Happening::SpeakerActs(routes) => return self.speaker_acts(id, routes),
@@ -46,6 +48,12 @@ impl World {
             Happening::DiskActs => return self.disk_acts(id),
             Happening::Mirror(Step::Told(_)) => {}
             Happening::Mirror(step) => return self.mirrors(id, step),
+            // A process that waits for its volume cannot end.
+            Happening::SvcActs(_, Action::Kill(ServiceId(0))) | Happening::Exits(0, ..)
+                if self.is_blocked(id) =>
+            {
+                return self.later(id, ms(20), happening);
+            }
             Happening::SvcActs(token, ref action) => return self.svc_acts(id, token, action),
             Happening::Exits(group, generation, exit) => {
                 return self.exits(id, group, generation, exit);
@@ -144,7 +152,9 @@ impl World {
                 self.step(id, Input::Exited(service, exit));
             }
             Happening::Examined(service) => {
-                self.step(id, Input::Examined(service, kodo_node::io::Finding::Stuck));
+                let waits = group_of(service) == 0 && self.is_blocked(id);
+                let finding = if waits { Finding::Stalled } else { Finding::Stuck };
+                self.step(id, Input::Examined(service, finding));
             }
             Happening::Probed(token, result) => self.step(id, Input::Probed(token, result)),
             Happening::Asked(token, request) => {
@@ -196,6 +206,10 @@ impl World {
         let local = machine.clock.local(now);
         if let Some(node) = &mut machine.node {
             self.coverage.input(&input);
+            machine.is_shutting_down |= matches!(
+                input,
+                Input::PowerButton | Input::Operator(_, kodo_node::io::Request::Halt { .. })
+            );
             node.handle(local, input);
         }
         self.settle(id);
@@ -204,6 +218,7 @@ impl World {
     /// Performs the node's outputs, and sets its timer.
     pub(crate) fn settle(&mut self, id: usize) {
         let now = self.now();
+        let is_blocked = self.is_blocked(id);
         let Some(mut node) = self.machines[id].node.take() else {
             return;
         };
@@ -218,7 +233,7 @@ impl World {
             if self.machines[id].dying {
                 break;
             }
-            self.perform(id, &node, output);
+            self.perform(id, &node, output, is_blocked);
         }
         self.coverage.resources(&node);
         let deadline = node.poll_deadline();
@@ -241,7 +256,7 @@ impl World {
         self.queue.at(at, Event::Machine(id, life, Happening::Wake(version)));
     }
 
-    fn perform(&mut self, id: usize, node: &Node, output: &Output) {
+    fn perform(&mut self, id: usize, node: &Node, output: &Output, is_blocked: bool) {
         let now = self.now();
         self.coverage.output(output);
         if let Some(decision) = decisions::of(output) {
@@ -262,9 +277,10 @@ impl World {
             Output::Act(token, ref action) => self.act(id, token, action.clone()),
             Output::Probe(token, service) => {
                 let group = group_of(service);
+                let waits = group == 0 && is_blocked;
                 let machine = &mut self.machines[id];
                 let (wait, result) = match machine.kernel.services[group].process {
-                    Some(_) if machine.ills.hangs => (ms(1000), Err(ProbeError::Timeout)),
+                    Some(_) if machine.ills.hangs || waits => (ms(1000), Err(ProbeError::Timeout)),
                     Some(_) if machine.serves(group, now) => (ms(2), Ok(0)),
                     _ => (ms(1), Err(ProbeError::Refused)),
                 };
@@ -294,7 +310,7 @@ impl World {
             }
             Output::Reset(fatal) => {
                 self.story.machine(now, id, format_args!("PID 1 resets the machine: {fatal:?}"));
-                if !self.is_frozen(id) {
+                if !self.explains_reset(id, fatal) {
                     self.checks.resets_itself(now, id, fatal, &self.machines[id]);
                 }
                 let machine = &mut self.machines[id];
@@ -314,7 +330,9 @@ impl World {
             Output::Log(ref line) => {
                 self.story.log(now, id, line.at, line.level, &line.text);
                 self.facts.logged(now, line.fact.kind);
-                if line.fact.kind == EventKind::ServiceFailed {
+                let is_refused_mount =
+                    line.fact.subject == "data" && self.explains_failed_mount(id);
+                if line.fact.kind == EventKind::ServiceFailed && !is_refused_mount {
                     self.checks.member_failed(now, id, &line.fact.subject, &self.machines[id]);
                 }
             }

@@ -1,11 +1,13 @@
 //! The witness's host on the LAN. It runs the shipped witness code with its own clock and its own
 //! faults.
 //!
-//! The host answers for its address, judges questions, and forgets everything when it restarts.
+//! The host answers for its address, judges questions, and forgets its votes when it restarts. It may
+//! have a disk for the records of volumes.
 
 use core::time::Duration;
 use std::rc::Rc;
 
+use kodo_engine::record::Table;
 use kodo_engine::witness::{Answer, Codec, Granter, Word};
 
 use crate::clock::{At, Clock};
@@ -13,6 +15,7 @@ use crate::cluster::{WITNESS, WITNESS_PORT};
 use crate::origin::Frame;
 use crate::packet::{self, Arp, Mac, Packet, Udp};
 use crate::plan::{Fault, Machine as Name, Plan, Policy, Wire};
+use crate::queue::Event;
 use crate::rng::Rng;
 use crate::world::World;
 
@@ -28,6 +31,15 @@ pub(crate) struct Witness {
     clock: Clock,
     /// `None` while it has no power.
     granter: Option<Granter>,
+    /// The records on its disk, if it has one.
+    disk: Option<Table>,
+    /// It was started without that disk.
+    lacks_disk: bool,
+    /// The write under way, and the number of writes and restarts so far.
+    writing: Option<Table>,
+    turn: u32,
+    /// An earlier state of its disk.
+    snapshot: Option<Table>,
     /// Its clock stands still.
     paused: bool,
     /// Whether it stands still, and the frames that arrived meanwhile.
@@ -43,12 +55,18 @@ impl Witness {
         let mut rng = Rng::stream(plan.seed, "witness", 0);
         let uptime = rng.time(Duration::from_secs(600), Duration::from_secs(6000));
         let hold_off = plan.cluster.hold_off;
+        let disk = plan.cluster.witness_state.then(Table::default);
         Some(Witness {
             codec: Codec::new(config.engine.cluster_id, key),
             ppm: plan.cluster.witness_ppm,
             hold_off,
             clock: Clock::new(plan.cluster.witness_ppm, uptime, Duration::ZERO),
-            granter: Some(Granter::new(rng.bits(), hold_off, uptime - hold_off)),
+            granter: Some(Granter::new(rng.bits(), hold_off, uptime - hold_off, disk)),
+            disk,
+            lacks_disk: false,
+            writing: None,
+            turn: 0,
+            snapshot: None,
             paused: false,
             still: false,
             kept: Vec::new(),
@@ -59,7 +77,17 @@ impl Witness {
     fn start(&mut self, now: At) {
         let uptime = self.rng.time(Duration::ZERO, Duration::from_secs(60));
         self.clock = Clock::new(self.ppm, uptime, now);
-        self.granter = Some(Granter::new(self.rng.bits(), self.hold_off, uptime));
+        let disk = self.disk.filter(|_| !self.lacks_disk);
+        self.granter = Some(Granter::new(self.rng.bits(), self.hold_off, uptime, disk));
+    }
+
+    /// A write that is not confirmed may have reached the disk.
+    fn stop(&mut self) {
+        if let Some(table) = self.writing.take().filter(|_| self.rng.chance(500)) {
+            self.disk = Some(table);
+        }
+        self.turn += 1;
+        self.granter = None;
     }
 
     /// The answer to a question. `None` if the bytes are no question.
@@ -77,13 +105,25 @@ impl World {
         let Some(witness) = &mut self.witness else {
             return;
         };
-        let dark = faults.contains(&Fault::WitnessDark);
+        let is_wiped = faults.contains(&Fault::WitnessWiped);
+        let dark = is_wiped || faults.contains(&Fault::WitnessDark);
+        let lacks_disk = faults.contains(&Fault::WitnessWithoutState);
         let paused = faults.contains(&Fault::WitnessPause);
         let still = paused || faults.contains(&Fault::WitnessStall);
-        match (dark, witness.granter.is_some()) {
-            (true, true) => witness.granter = None,
-            (false, false) => witness.start(now),
-            _ => {}
+        let snapshot = faults.contains(&Fault::WitnessSnapshot);
+        let restored = witness.snapshot.take_if(|_| !snapshot);
+        witness.snapshot = witness.snapshot.or(witness.disk.filter(|_| snapshot));
+        let changes_disk = lacks_disk != witness.lacks_disk || is_wiped || restored.is_some();
+        let stops = (dark || changes_disk) && witness.granter.is_some();
+        if stops {
+            witness.stop();
+        }
+        let loses_record = changes_disk || (stops && (witness.disk.is_none() || lacks_disk));
+        witness.lacks_disk = lacks_disk;
+        witness.disk =
+            restored.or(witness.disk.map(|it| if is_wiped { Table::default() } else { it }));
+        if !dark && witness.granter.is_none() {
+            witness.start(now);
         }
         match (paused, witness.paused) {
             (true, false) => witness.clock.stop(now),
@@ -97,6 +137,44 @@ impl World {
                 self.at_witness(&frame);
             }
         }
+        if loses_record || lacks_disk {
+            self.lose_record();
+        }
+    }
+
+    pub(crate) fn has_running_witness(&self) -> bool {
+        self.witness.as_ref().is_some_and(|witness| witness.granter.is_some())
+    }
+
+    /// Whether the witness stands still, writes, or runs without its disk.
+    pub(crate) fn is_witness_busy(&self) -> bool {
+        self.witness.as_ref().is_some_and(|it| it.still || it.writing.is_some() || it.lacks_disk)
+    }
+
+    /// Begins to write the witness's records, if they have changed.
+    fn witness_writes(&mut self) {
+        let Some(witness) = self.witness.as_mut().filter(|witness| witness.writing.is_none())
+        else {
+            return;
+        };
+        witness.writing = witness.granter.as_ref().and_then(Granter::unstored);
+        if witness.writing.is_some() {
+            witness.turn += 1;
+            let wait = witness.rng.time(Duration::from_millis(1), Duration::from_millis(30));
+            self.queue.after(wait, Event::WitnessWritten(witness.turn));
+        }
+    }
+
+    pub(crate) fn witness_written(&mut self, turn: u32) {
+        let Some(witness) = self.witness.as_mut().filter(|witness| witness.turn == turn) else {
+            return;
+        };
+        if let Some((table, granter)) = witness.writing.take().zip(witness.granter.as_mut()) {
+            witness.disk = Some(table);
+            granter.handle_stored(Some(table));
+            self.story.world(self.queue.now(), format_args!("the witness stores {:?}", table[0]));
+        }
+        self.witness_writes();
     }
 
     /// Handles a frame at the witness's port.
@@ -134,9 +212,7 @@ impl World {
                     let (name, word, holder) = (Name(asker), answer.word, answer.holder);
                     self.story.world(now, format_args!("witness to {name}: {word:?}, {holder:?}"));
                 }
-                if granted {
-                    self.doubt_copies(Some(asker));
-                }
+                self.witness_writes();
                 self.witness_sends(bytes, frame.asks.filter(|_| granted));
             }
             _ => {}

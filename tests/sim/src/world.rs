@@ -166,7 +166,9 @@ impl World {
             Event::Shot(shot) => self.shoot(shot),
             Event::Host(frame) => self.at_host(&frame),
             Event::Witness(frame) => self.at_witness(&frame),
+            Event::WitnessWritten(turn) => self.witness_written(turn),
             Event::Client => {
+                self.look_for_readmission();
                 self.client();
                 self.queue.after(CLIENT, Event::Client);
             }
@@ -222,12 +224,26 @@ impl World {
     fn endure(&mut self) {
         let (now, unserved) =
             (self.now(), self.unserved().or_else(|| Some((0, self.unexplained()?))));
-        match self.endurance.look(now, unserved, &self.facts) {
-            _ if self.is_lease_flooded() => self.heal(),
+        let may_flap = self.is_lease_flooded() || self.may_use_unsteady(unserved.is_none());
+        match self.endurance.look(now, unserved, may_flap, &self.facts) {
             Ok(true) => self.heal(),
             Ok(false) => self.queue.after(CLIENT, Event::Endure),
             Err(text) => self.checks.broken("14", now, &text),
         }
+    }
+
+    /// Ends the excuses for nodes that were declared dead, once all nodes share a view again.
+    fn look_for_readmission(&mut self) {
+        let nodes = self.plan.cluster.nodes;
+        let are_back = self.machines[..nodes].iter().all(|machine| {
+            let view = machine.node.as_ref().and_then(|node| node.engine().view());
+            machine.decides() && view.is_some_and(|view| view.members.len() == nodes)
+        });
+        let are_heard =
+            || (0..nodes).all(|id| (0..nodes).all(|to| to == id || self.is_heard(id, to)));
+        let are_back = self.checks.has_declared_dead() && are_back && are_heard();
+        let deadtime = self.machines[0].config.engine.timing.deadtime;
+        self.checks.readmitted(self.now(), are_back, deadtime * 2);
     }
 
     fn heal(&mut self) {

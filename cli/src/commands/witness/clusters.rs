@@ -10,6 +10,7 @@ use std::path::Path;
 use itertools::Itertools as _;
 use kodo_config::{Cluster, Diagnostic, FileKind, Severity, secrets};
 use kodo_engine::Key;
+use kodo_engine::witness::Codec;
 use serde::Deserialize;
 
 /// Clusters of one witness. Each costs a few kilobytes, and no work while it is quiet.
@@ -38,6 +39,18 @@ struct Entry {
     key_file: Option<String>,
     #[serde(default)]
     nodes: Vec<String>,
+}
+
+/// The name of each cluster in the state directory. Clusters with one name differ by their first key.
+pub(super) fn labels(all: &[KnownCluster]) -> Vec<String> {
+    let counts = all.iter().counts_by(|cluster| &cluster.name);
+    let label = |cluster: &KnownCluster| match cluster.keys.first() {
+        Some(key) if counts[&cluster.name] > 1 => {
+            format!("{} {:08x}", cluster.name, Codec::new(0, key).fingerprint())
+        }
+        _ => cluster.name.clone(),
+    };
+    all.iter().map(label).collect()
 }
 
 /// Reads all files.

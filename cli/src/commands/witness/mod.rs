@@ -1,18 +1,19 @@
 //! `kodo witness`: when a cluster splits, grants one part at a time the right to go on.
 //!
 //! Owns the socket and the clock. [`kodo_engine::witness::Granter`] decides on grants, one
-//! for each cluster. One thread handles one datagram at a time and stores nothing on disk. A
+//! for each cluster. One thread handles one datagram at a time. Grants are not stored, and a
 //! restart is safe because of the hold-off. A question without the signature of a known cluster
 //! gets no answer.
 
 mod clusters;
 mod log;
 mod server;
+mod state;
 
 use std::convert::Infallible;
 use std::io;
 use std::net::UdpSocket;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use itertools::Itertools as _;
@@ -21,6 +22,7 @@ use kodo_engine::limits;
 use kodo_sys::{clock, confine, machine};
 
 use self::server::{Line, Server};
+use self::state::{Directory, Writer};
 use crate::error::REFUSED;
 
 /// User id of nobody, on every Linux.
@@ -43,11 +45,15 @@ pub(crate) struct Witness {
     /// witness's key are read, so this machine does not need the cluster's key.
     #[arg(long, value_name = "FILE", required = true, num_args = 1..)]
     pub(crate) cluster: Vec<PathBuf>,
-    /// Time after a start in which the witness grants nothing. It keeps nothing on disk, so its
+    /// Time after a start in which the witness grants nothing. It does not store its votes, so its
     /// earlier grants must be over by then. It serves no cluster whose bound W is longer. Never
     /// start it with a shorter time than it ran with before.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = kodo_config::time::parse)]
     pub(crate) hold_off: std::time::Duration,
+    /// Directory in which the witness records which replicas of mirrored volumes are current. Without
+    /// it, a restart of the witness loses that. Delete its files after restoring it from a snapshot.
+    #[arg(long, value_name = "DIR", env = "STATE_DIRECTORY")]
+    pub(crate) state: Option<PathBuf>,
 }
 
 /// Serves until it is killed. Returns only when it cannot start or go on.
@@ -66,6 +72,7 @@ fn serve(options: &Witness) -> Result<Infallible, String> {
         .map_err(|error| format!("cannot listen on {}: {error}", options.listen))?;
     let place = socket.local_addr().map_err(|error| error.to_string())?;
     socket.set_read_timeout(Some(LOOK)).map_err(|error| error.to_string())?;
+    let entered = options.state.as_deref().map(|path| state::enter(path, NOBODY).map(|()| path));
     confine::shed_root(NOBODY).map_err(|error| format!("cannot give up root: {error}"))?;
 
     let names = clusters.iter().map(|cluster| &cluster.name).join(", ");
@@ -75,9 +82,15 @@ fn serve(options: &Witness) -> Result<Infallible, String> {
     };
     let start = clock::boottime();
     let mut life = || machine::unique().map_err(|error| format!("no random number: {error}"));
-    let mut server = Server::new(clusters, options.hold_off, start, &mut life)?;
-    let mut log =
-        log::Log::start(io::stdout()).map_err(|error| format!("cannot start a thread: {error}"))?;
+    // Votes matter more than records, and other clusters need none.
+    let opened = entered.map(|shown| Directory::open(Path::new("."), shown?)).transpose();
+    let trouble = opened.as_ref().err().cloned();
+    let (directory, stored) = opened.unwrap_or_default().unzip();
+    let mut server = Server::new(clusters, stored.as_ref(), options.hold_off, start, &mut life)?;
+    let no_thread = |error| format!("cannot start a thread: {error}");
+    let writer = directory.map(|directory| Writer::start(directory, start));
+    let mut writer = writer.transpose().map_err(no_thread)?;
+    let mut log = log::Log::start(io::stdout()).map_err(no_thread)?;
     let mut log = |line: &Line| log.write(clock::boottime().saturating_sub(start), line);
     log(&Line {
         level: Level::Info,
@@ -86,12 +99,20 @@ fn serve(options: &Witness) -> Result<Infallible, String> {
             options.hold_off.as_secs_f64()
         ),
     });
+    if let Some(why) = trouble {
+        let text = format!("records of volumes are kept only in memory until a restart: {why}");
+        log(&Line { level: Level::Alert, text });
+    }
     // One byte more than the longest question, so that a longer datagram is not cut to a valid
     // length.
     let mut buffer = [0; limits::WITNESS + 1];
     let mut looked = start;
     loop {
-        match socket.recv_from(&mut buffer) {
+        let received = socket.recv_from(&mut buffer);
+        if let Some(result) = writer.as_mut().and_then(|writer| writer.poll(clock::boottime())) {
+            server.handle_stored(result);
+        }
+        match received {
             Ok((len, from)) => {
                 let answer = server.hear(clock::boottime(), from, &buffer[..len]);
                 if let Some(answer) = answer {
@@ -103,6 +124,9 @@ fn serve(options: &Witness) -> Result<Infallible, String> {
             Err(error) => return Err(format!("cannot receive: {error}")),
         }
         let now = clock::boottime();
+        if let Some(writer) = &mut writer {
+            writer.write(now, server.has_unstored(), || server.tables());
+        }
         if now.saturating_sub(looked) >= LOOK {
             looked = now;
             server.look(now);

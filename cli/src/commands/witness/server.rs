@@ -17,7 +17,8 @@ use kodo_engine::witness::codec::cluster_of;
 use kodo_engine::witness::{Answer, Codec, Granter, Question, WitnessFrame, Word};
 use kodo_engine::{NodeId, NodeSet, Now};
 
-use super::clusters::KnownCluster;
+use super::clusters::{KnownCluster, labels};
+use super::state::Tables;
 use crate::output::text::counted;
 
 /// Time between two log lines about the same continuing problem, such as rejects and refusals.
@@ -38,6 +39,9 @@ pub(super) struct Server {
     by_id: HashMap<u32, Vec<usize>>,
     hold_off: Duration,
     free: bool,
+    /// Whether a record may have changed since the last write.
+    has_unstored: bool,
+    is_disk_failing: bool,
     rejects: Rejects,
     lines: Vec<Line>,
 }
@@ -45,6 +49,8 @@ pub(super) struct Server {
 /// A cluster that the witness serves.
 struct Client {
     name: String,
+    /// Its name in the state directory.
+    label: String,
     nodes: Vec<String>,
     codecs: Vec<Codec>,
     granter: Granter,
@@ -101,22 +107,26 @@ impl Rejects {
 
 impl Server {
     /// Creates the server at the start of the program. `life` returns a new random id for each
-    /// cluster, which identifies this run of the witness.
+    /// cluster, which identifies this run of the witness. `stored` is from the state directory, if any.
     pub(super) fn new(
         served: Vec<KnownCluster>,
+        stored: Option<&Tables>,
         hold_off: Duration,
         now: Now,
         life: &mut dyn FnMut() -> Result<u64, String>,
     ) -> Result<Server, String> {
         let mut by_id: HashMap<u32, Vec<usize>> = HashMap::new();
         let mut clusters = Vec::new();
-        for (n, cluster) in served.into_iter().enumerate() {
+        let labels = labels(&served);
+        for (n, (cluster, label)) in served.into_iter().zip(labels).enumerate() {
+            let records = stored.map(|tables| tables.get(&label).copied().unwrap_or_default());
             let id = Cluster::id_of(&cluster.name);
             by_id.entry(id).or_default().push(n);
             clusters.push(Client {
                 codecs: cluster.keys.iter().map(|key| Codec::new(id, key)).collect(),
-                granter: Granter::new(life()?, hold_off, now),
+                granter: Granter::new(life()?, hold_off, now, records),
                 name: cluster.name,
+                label,
                 nodes: cluster.nodes,
                 askers: [const { None }; NODES],
                 told: Vec::new(),
@@ -127,6 +137,8 @@ impl Server {
             by_id,
             hold_off,
             free: false,
+            has_unstored: false,
+            is_disk_failing: false,
             rejects: Rejects::default(),
             lines: Vec::new(),
         })
@@ -148,6 +160,7 @@ impl Server {
                 let cluster = &mut self.clusters[n];
                 cluster.note(now, from, &question, &answer, self.hold_off, &mut self.lines);
                 cluster.compare(now, &mut self.lines);
+                self.has_unstored |= cluster.granter.unstored().is_some();
                 Some(cluster.codecs[codec].answer(&answer))
             }
             Err(reject) => {
@@ -162,6 +175,45 @@ impl Server {
                 self.log_rejects(now);
                 None
             }
+        }
+    }
+
+    pub(super) fn has_unstored(&self) -> bool {
+        self.has_unstored
+    }
+
+    /// The records that belong in the state directory.
+    pub(super) fn tables(&self) -> Tables {
+        let table = |granter: &Granter| granter.unstored().unwrap_or_else(|| granter.records());
+        self.clusters.iter().map(|it| (it.label.clone(), table(&it.granter))).collect()
+    }
+
+    /// Takes the result of a write.
+    pub(super) fn handle_stored(&mut self, result: std::io::Result<Tables>) {
+        for cluster in &mut self.clusters {
+            let before = cluster.granter.records();
+            let table = result.as_ref().ok().and_then(|tables| tables.get(&cluster.label));
+            cluster.granter.handle_stored(table.copied());
+            let changed = cluster.granter.records().into_iter().filter(|it| !before.contains(it));
+            for node in changed.filter_map(|record| record?.claimant) {
+                let text = format!("recorded that {} writes to a volume alone", cluster.node(node));
+                self.lines.push(cluster.line(Level::Warn, &text));
+            }
+        }
+        self.has_unstored = self.clusters.iter().any(|it| it.granter.unstored().is_some());
+        if std::mem::replace(&mut self.is_disk_failing, result.is_err()) != result.is_err() {
+            self.lines.push(match result {
+                Ok(_) => {
+                    Line { level: Level::Info, text: "the state directory works again".into() }
+                }
+                Err(error) => Line {
+                    level: Level::Alert,
+                    text: format!(
+                        "cannot write to the state directory: {error}; if a node with a mirrored \
+                         volume fails now, writes are paused until this is repaired"
+                    ),
+                },
+            });
         }
     }
 

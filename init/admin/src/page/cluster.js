@@ -91,7 +91,7 @@ export function volumesOf(scene) {
 /** @param {Api.Volume} volume @returns {State} */
 export function replicaState(volume) {
   if (volume.diverged) return ['bad', t('diverged')];
-  if (volume.frozen && volume.mounted) return ['bad', t('paused')];
+  if ((volume.frozen || volume.stalled) && volume.mounted) return ['bad', t('paused')];
   if (volume.resync) return ['busy', t('resync', volume.resync.done)];
   if (volume.contested || (volume.copy === 'in-sync' && volume.differing > 0)) return ['warn', t('differs')];
   return [volume.copy === 'in-sync' ? 'ok' : volume.copy === 'unusable' ? 'bad' : 'warn', word('copy', volume.copy)];

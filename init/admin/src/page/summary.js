@@ -31,6 +31,9 @@ export function headline(scene) {
   const { status } = scene;
   const { problems = [] } = status;
   if (scene.stale) return ['off', t('stale', status.node, age(scene.ageMs)), [t('staleHint'), otherNodes(scene)]];
+  // The concern below it has the reason and the remedy.
+  const [first] = problems;
+  if (first?.reason === 'replica' && first.severity === 'critical') return ['bad', t('volumeWaits', first.subject, status.node)];
   if (!status.view) return ['bad', t('noView', status.node), [t('noViewHint'), otherNodes(scene)]];
   const dead = status.nodes.filter((node) => node.role === 'dead');
   const check = dead.length > 0 && h('b', {}, t('deadHint', names(dead)));

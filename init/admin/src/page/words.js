@@ -18,6 +18,7 @@ export const WORDS = /** @type {const} */ ({
   staleHint: ['The cluster may still be running. Try another node:', 'クラスタは稼働中の可能性があります。他のノードを開いてください:'],
   noView: ['{0} is not a cluster member.', '{0} はクラスタのメンバーではありません。'],
   noViewHint: ['It has just booted or has no quorum. Compare with another node:', '起動直後か、クォーラムがありません。他のノードも確認してください:'],
+  volumeWaits: ['{0} waits for its volume on {1}.', '{0} は {1} のボリュームを待っています。'],
   groupsDown: ['Not running on any node: {0}.', '{0} はどのノードでも稼働していません。'],
   groupsStarting: ['Starting {0}.', '{0} を起動しています。'],
   inMaintenance: ['Maintenance is on. Nothing fails over.', 'メンテナンス中です。フェイルオーバーは行われません。'],

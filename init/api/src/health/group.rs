@@ -1,7 +1,7 @@
 //! The problems of a group.
 
 use crate::wording::seconds;
-use crate::{AddressConflict, BarCause, ClusterRole, Group, GroupState, Problem, Reason, Status};
+use crate::{AddressConflict, BarCause, Group, GroupState, Problem, Reason, Status};
 
 pub(super) fn check_group(
     status: &Status,
@@ -115,9 +115,7 @@ fn placement_problem(status: &Status, group: &Group) -> Option<(Reason, String)>
     let (name, own) = (&group.name, &status.node);
     let waits = group.waits_for.as_ref();
     let waits = waits.map_or(String::new(), |first| format!(": {own} waits for {first}"));
-    let is_dead = |name: &String| {
-        status.nodes.iter().any(|node| node.name == *name && node.role == ClusterRole::Dead)
-    };
+    let is_dead = |name: &String| status.is_dead(name);
     if !group.nodes.iter().all(is_dead) {
         let clones = group.clones.filter(|clones| group.nodes.len() < usize::from(*clones))?;
         let nodes = group.nodes.join(", ");

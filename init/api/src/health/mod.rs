@@ -3,6 +3,7 @@
 //! Owns the sentences that the web page, the command and scripts all show, so that they never
 //! disagree. Reads one node's status alone and changes nothing in the cluster.
 
+mod cause;
 mod fault;
 mod files;
 mod group;
@@ -19,6 +20,7 @@ pub use self::image::Defect;
 use self::files::check_certificates;
 use self::group::check_group;
 use self::node::{check_node, holdup, witness};
+use self::volume::check_volume;
 use crate::{ClusterRole, Node, Problem, Reason, Slots, Status};
 
 /// Fills `health`, `concerns`, `problems` and `notes` from the other fields and the node's faults.
@@ -53,25 +55,7 @@ pub fn judge(status: &mut Status, faults: &[Fault]) {
         );
     }
     for volume in &status.volumes {
-        let group = status
-            .groups
-            .iter()
-            .find(|group| group.members.iter().any(|member| member.name == volume.name));
-        // A node asks for the proof that its replica is current only if it may start the group.
-        let waits = status.maintenance
-            && volume.kind == crate::VolumeKind::Mirrored
-            && volume.copy == crate::CopyState::Unsure
-            && !volume.mounted
-            && !volume.diverged
-            && volume.problem.is_none();
-        let advice = if waits { ". Try `kodo maintenance off` first" } else { "" };
-        concerns.extend(
-            volume.concern(own).map(|text| {
-                Reason::Replica.of(group.map_or("", |group| &group.name), text + advice)
-            }),
-        );
-        concerns
-            .extend(volume.usage_concern().map(|text| Reason::VolumeUsage.of(&volume.name, text)));
+        check_volume(status, volume, &mut concerns, &mut notes);
     }
     concerns.extend(status.balancers.iter().flat_map(|balancer| balancer.concerns(status)));
     concerns.extend(load_concerns(status).map(|text| Reason::Overload.of("", text)));
@@ -122,6 +106,7 @@ pub fn judge(status: &mut Status, faults: &[Fault]) {
     ];
     let attacks = attacks.iter().filter(|(count, _)| *count > 0);
     notes.extend(attacks.map(|(count, what)| format!("{own} rejected {count} heartbeats {what}")));
+    cause::put_first(status, &mut concerns);
     status.notes = notes;
     status.set_problems(concerns);
 }

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::time::Duration;
 
+use kodo_engine::surface::{self, Keeping};
 use kodo_node::io;
 use kodo_node::status::VolumeStatus;
 use serde::{Deserialize, Serialize};
@@ -16,10 +17,20 @@ use crate::wording::seconds;
 pub struct Volume {
     /// Its name.
     pub name: String,
+    /// The node with the other replica of a mirrored volume.
+    pub peer: Option<String>,
     /// The state of the copy on this node.
     pub copy: CopyState,
     /// Whether writes stand still until it is certain that the other node cannot take over.
     pub frozen: bool,
+    /// Whether its requests wait for a disk, on this node or the other one.
+    #[serde(default)]
+    pub stalled: bool,
+    /// What the replica on this node waits for or risks; `null` if it is in sync, or nothing is to say.
+    pub risk: Option<ReplicaRisk>,
+    /// How the witness or voter keeps the record of current replicas; `null` if there is no such
+    /// machine, or it has not answered yet.
+    pub record: Option<RecordState>,
     /// Whether it is mounted on this node.
     pub mounted: bool,
     /// Progress of a resync between the two copies; `null` if there is none.
@@ -84,6 +95,44 @@ pub enum CopyState {
     InSync,
     /// The other copy is outdated.
     Alone,
+    /// A state that only a newer node knows.
+    #[serde(other)]
+    Unknown,
+}
+
+/// What a replica that is not in sync waits for or risks.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "kebab-case")]
+pub enum ReplicaRisk {
+    /// It is current, and serves once the other node can no longer take over.
+    AwaitsTakeover,
+    /// Only the witness or voter can confirm that it is current.
+    AwaitsArbiter,
+    /// The witness or voter has recorded that the other replica writes alone.
+    LeftBehind,
+    /// It writes alone, and neither the other node nor the witness or voter knows that.
+    Unrecorded,
+    /// Nothing can prove that it may write alone.
+    #[serde(other)]
+    Unproven,
+}
+
+/// How the record of current replicas is kept.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
+#[serde(rename_all = "kebab-case")]
+pub enum RecordState {
+    /// On a disk.
+    OnDisk,
+    /// Only in memory: the witness has no state directory, or the voter no state partition.
+    InMemory,
+    /// It does not exist yet, or does not name both replicas although they are in sync.
+    NotYet,
+    /// The witness cannot write to its state directory.
+    Failing,
+    /// Not at all, because a machine runs an older release.
+    OlderRelease,
     /// A state that only a newer node knows.
     #[serde(other)]
     Unknown,
@@ -193,6 +242,7 @@ impl Volume {
         let apart = facts.apart_since.filter(|since| !since.is_zero());
         Volume {
             name: volume.name.to_string(),
+            peer: volume.peer.as_ref().map(ToString::to_string),
             copy: match volume.copy.state {
                 io::CopyState::Unusable => CopyState::Unusable,
                 io::CopyState::Unsure => CopyState::Unsure,
@@ -201,6 +251,21 @@ impl Volume {
                 io::CopyState::Alone | io::CopyState::Synced => CopyState::InSync,
             },
             frozen: volume.copy.asks,
+            stalled: volume.copy.is_stalled,
+            risk: volume.risk.map(|risk| match risk {
+                surface::ReplicaRisk::AwaitsTakeover => ReplicaRisk::AwaitsTakeover,
+                surface::ReplicaRisk::AwaitsArbiter => ReplicaRisk::AwaitsArbiter,
+                surface::ReplicaRisk::LeftBehind => ReplicaRisk::LeftBehind,
+                surface::ReplicaRisk::Unproven => ReplicaRisk::Unproven,
+                surface::ReplicaRisk::Unrecorded => ReplicaRisk::Unrecorded,
+            }),
+            record: volume.keeping.map(|keeping| match keeping {
+                Keeping::OnDisk => RecordState::OnDisk,
+                Keeping::InMemory => RecordState::InMemory,
+                Keeping::NotYet => RecordState::NotYet,
+                Keeping::Failing => RecordState::Failing,
+                Keeping::OlderRelease => RecordState::OlderRelease,
+            }),
             mounted: volume.mounted,
             resync: facts.resync.map(Resync::from),
             kind,
@@ -220,35 +285,3 @@ impl Volume {
 
 /// `POST`: a [`VolumeOrder`].
 pub const VOLUME: &str = "/v1/volume";
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    fn concern(state: io::CopyState, facts: io::VolumeFacts) -> Option<String> {
-        let copy = io::CopyStatus { state, asks: false };
-        let status = VolumeStatus { name: "data".try_into().unwrap(), copy, mounted: true, facts };
-        let volume = Volume::new(&status, Duration::ZERO);
-        volume.concern("node1").or(volume.usage_concern())
-    }
-
-    #[test]
-    fn nearly_full_or_faulty_file_system_is_a_concern() {
-        let with = |used, errors| {
-            let usage = Some(io::Usage { free: 5 << 20, used, errors });
-            concern(io::CopyState::Synced, io::VolumeFacts { usage, ..Default::default() })
-        };
-        assert_eq!(with(89, 0), None);
-        assert!(with(90, 0).unwrap().contains("90 % full, 5.0 MiB free"));
-        assert!(with(10, 1).unwrap().contains("has recorded errors"));
-    }
-
-    #[test]
-    fn known_problem_replaces_the_general_advice() {
-        let problem = Some(io::Problem::PeerTooSmall);
-        let text = concern(io::CopyState::Alone, io::VolumeFacts { problem, ..Default::default() });
-        assert!(
-            text.unwrap().starts_with("data on node1: the other node's partition is too small")
-        );
-    }
-}

@@ -18,6 +18,8 @@ pub struct Volume {
     pub durable: Vec<String>,
     /// Whether it is mirrored over the LAN while the crossover is down.
     pub lan_fallback: bool,
+    /// A replica's disk that does not answer for this long has failed.
+    pub disk_timeout: Duration,
     /// Where its data is.
     pub store: Store,
     /// The time for a mount, and for an unmount.

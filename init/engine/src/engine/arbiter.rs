@@ -20,6 +20,7 @@ use crate::witness::{Answer, Client, Holder, Reach, Word};
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Witness {
     client: Client,
+    asked_at: Now,
     told: Unhashed<Told>,
 }
 
@@ -40,6 +41,7 @@ impl Witness {
         let key = config.witness_key.as_ref()?;
         Some(Witness {
             client: Client::new(config.cluster_id, key, config.me, boot, wait),
+            asked_at: Now::ZERO,
             told: Unhashed::default(),
         })
     }
@@ -63,7 +65,7 @@ impl Engine {
             self.report_witness(now, reject);
         } else if let Some(reading) = self.witness().and_then(Client::reading) {
             self.compare_clocks(None, reading);
-            self.extend_rights(now, reading.asked);
+            self.hear_witness_records();
             self.record_round_trip(now, now - reading.asked);
         }
         self.decide(now);
@@ -98,6 +100,7 @@ impl Engine {
             return;
         };
         self.outbox.push(Queued::Ask);
+        witness.asked_at = now;
         let client = &witness.client;
         let (answers, silent) = match client.reach(now) {
             Reach::Since(_) => (true, None),
@@ -110,11 +113,18 @@ impl Engine {
         }
     }
 
+    /// When to ask again between two keepalives, because frozen writes wait for the answer.
+    pub(super) fn extra_question(&self) -> Option<Now> {
+        let witness = self.witness.as_ref().filter(|_| self.is_witness_awaited())?;
+        Some(witness.asked_at + self.config.timing.keepalive / limits::EXTRA_BEATS)
+    }
+
     /// Encodes the question that goes out now.
     pub(super) fn question(&mut self) -> crate::witness::WitnessFrame {
         let (now, side) = (self.schedule.now, self.side(self.schedule.now));
+        let requests = self.witness_requests();
         match &mut self.witness {
-            Some(witness) => witness.client.ask(now, side),
+            Some(witness) => witness.client.ask_with(now, side, requests),
             None => unreachable!("only a node with a witness queues questions"),
         }
     }

@@ -149,7 +149,7 @@ impl Engine {
     /// witness. Sets a timer for the rest.
     pub(super) fn urgent(&mut self, now: Now) {
         self.schedule.clear(Timer::Extra);
-        match self.beats.question {
+        match self.beats.question.into_iter().chain(self.extra_question()).min() {
             Some(at) if now < at => self.schedule.set(Timer::Extra, at),
             Some(_) => {
                 self.beats.question = None;
@@ -320,7 +320,7 @@ impl Engine {
                 .map(|n| self.group_line(GroupId::from_index(n)))
                 .collect(),
         };
-        let registers = self.registers.in_turn(self.beats.seq);
+        let registers = self.statements().chain(self.registers.in_turn(self.beats.seq));
         self.codec.seal(&core, self.echoes(path), registers, file.budget)
     }
 

@@ -48,6 +48,8 @@ pub(super) struct Clients {
     pub(super) found_since: Option<Now>,
     pub(super) lost_since: Option<Now>,
     pub(super) wavered: Option<Now>,
+    /// Its last two losses were close together.
+    pub(super) flaps: bool,
 }
 
 /// How often a node restarted lately without leaving.
@@ -317,6 +319,7 @@ impl Engine {
             clients.found_since = (reachable == Some(true)).then_some(now);
             clients.lost_since = (reachable == Some(false)).then_some(now);
             if before.reachable == Some(true) && reachable == Some(false) {
+                clients.flaps = before.wavered.is_some_and(|at| now < at + limits::DAMPING_LONGEST);
                 clients.wavered = Some(now);
             }
             self.schedule.look_again();

@@ -239,7 +239,7 @@ impl Engine {
         self.hear_terms(beat.core.terms);
         self.learn(beat);
         self.grant(now, sender, beat);
-        self.hear_of_copies(sender, beat);
+        self.hear_of_replicas(sender, beat);
         self.answer(beat);
     }
 

@@ -88,6 +88,7 @@ impl Engine {
         let lease = self.config.timing.lease;
         let member = self.is_member(peer);
         let cleared = self.is_cleared(now, peer);
+        let has_no_record = self.erase_records_for(peer);
         let Some(incarnation) = &mut self.detection.peers[peer.index()].incarnation else {
             return;
         };
@@ -100,7 +101,7 @@ impl Engine {
             return;
         }
         incarnation.suspect &= !cleared;
-        if !incarnation.suspect && incarnation.granted < beat.core.seq {
+        if !incarnation.suspect && has_no_record && incarnation.granted < beat.core.seq {
             incarnation.granted = beat.core.seq;
             let foreign = self.update.other_file.contains(peer);
             let bound = if foreign { incarnation.reported.bound } else { Now::ZERO };

@@ -11,7 +11,6 @@ mod bans;
 mod beat;
 mod block;
 mod command;
-pub(crate) mod copies;
 mod desired_state;
 mod detect;
 mod eligibility;
@@ -31,6 +30,7 @@ mod place;
 mod promote;
 mod quarantine;
 mod recover;
+mod replica;
 mod report;
 mod resize;
 mod resume;
@@ -60,6 +60,7 @@ use crate::membership::Electorate;
 use crate::operator::Registers;
 use crate::peer::{Incarnation, Reported};
 use crate::progress::Stage;
+use crate::record::Records;
 use crate::schedule::Schedule;
 use crate::surface::{Effect, Event, MemberState};
 use crate::types::{BootId, NodeId, NodeSet, Now, PathId};
@@ -120,6 +121,9 @@ pub struct Engine {
     plan: Plan,
     groups: Vec<Group, { limits::GROUPS }>,
     resources: Vec<Member, { limits::RESOURCES }>,
+    replicas: replica::Replicas,
+    /// The records that this node keeps as the arbiter of volumes.
+    records: Records,
     update: Update,
     partition: StatePartition,
     /// This node hands its groups over before it leaves.
@@ -136,7 +140,7 @@ impl Engine {
     pub fn new(config: Config, boot: BootId, seed: u64, now: Now) -> Engine {
         config.assert_valid();
         let grants = Grants::new(&config);
-        Engine {
+        let mut engine = Engine {
             boot,
             began: now,
             codec: Unhashed(Codec::new(&config)),
@@ -157,13 +161,17 @@ impl Engine {
             plan: Plan::empty(config.groups.len()),
             groups: config.groups.iter().map(|_| Group::new()).collect(),
             resources: config.resources.iter().map(|_| Member::Idle).collect(),
+            replicas: replica::of_image(&config, now),
+            records: Records::new(boot.0, None),
             update: Update::default(),
             partition: StatePartition::new(config.keeps_state),
             handing_over: false,
             loading: false,
             peered: true,
             config,
-        }
+        };
+        engine.place_replicas();
+        engine
     }
 
     /// Takes a change of a path's carrier at this end (or: a serial line was opened or closed). A

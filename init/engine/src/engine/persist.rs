@@ -4,12 +4,12 @@
 //! One write is under way at a time, and the newest table follows it. A disk that hangs, refuses or
 //! goes away is logged once, and once more when it works again. No other stage waits for a disk.
 
-use heapless::Vec;
-
 use super::Engine;
 use super::outbox::Queued;
+use super::replica::Stored;
 use crate::limits;
 use crate::operator::{Key, ONCE, Register};
+use crate::record::statement::Statement;
 use crate::schedule::Timer;
 use crate::surface::{DiskTrouble, Event};
 use crate::table::{Block, Disk, Table, Unreadable};
@@ -20,6 +20,8 @@ pub(super) struct StatePartition {
     standing: Standing,
     /// Digest of the table that is confirmed on disk.
     on_disk: u32,
+    /// What that table holds about volumes.
+    volumes: Stored,
     /// The file whose key signed the newest table, once a write was confirmed since the partition
     /// was read.
     proven: Option<u64>,
@@ -38,6 +40,7 @@ pub(super) struct StatePartition {
 struct Writing {
     serial: u64,
     digest: u32,
+    volumes: Stored,
     /// The file whose key signed it.
     file: u64,
     since: Now,
@@ -64,6 +67,7 @@ impl StatePartition {
         StatePartition {
             standing: if wanted { Standing::Unread } else { Standing::Without },
             on_disk: 0,
+            volumes: Stored::default(),
             proven: None,
             proven_at: Now::ZERO,
             serial: 0,
@@ -113,6 +117,8 @@ impl Engine {
                 Ok(()) => {
                     self.partition.serial = serial;
                     self.partition.on_disk = written.digest;
+                    self.partition.volumes = written.volumes;
+                    self.note_stored(written.volumes, true);
                     self.partition.proven = Some(written.file);
                     self.partition.proven_at = now;
                     if self.partition.standing != Standing::Works {
@@ -141,6 +147,7 @@ impl Engine {
                 self.disk_fails(DiskTrouble::Gone, false);
             }
         }
+        self.restore_volumes(None);
         self.decide(now);
     }
 
@@ -173,15 +180,18 @@ impl Engine {
         let damaged = is(Unreadable::Torn) || is(Unreadable::NotOurs);
         let ours = damaged || slots.iter().any(Result::is_ok);
         if is(Unreadable::Foreign) && !ours {
+            self.restore_volumes(None);
             return self.disk_fails(DiskTrouble::Foreign, false);
         }
         let table = slots.into_iter().flatten().max_by_key(|table| table.serial);
+        self.restore_volumes(Some(table.as_ref().map_or(&[], |table| &table.registers)));
         match &table {
             Some(table) => {
+                let orders = table.registers.iter().filter(|it| Statement::decode(it).is_none());
                 self.partition.serial = self.partition.serial.max(table.serial);
                 self.restore(&table.registers);
                 self.outbox.log(Event::Restored {
-                    wishes: u8::try_from(table.registers.len()).unwrap_or(u8::MAX),
+                    wishes: u8::try_from(orders.count()).unwrap_or(u8::MAX),
                     serial: table.serial,
                 });
             }
@@ -200,7 +210,7 @@ impl Engine {
 
     /// Merges the orders from the disk, whenever they arrive. Orders made here since boot are
     /// newer, although their stamps have a small epoch.
-    fn restore(&mut self, registers: &Vec<Register, { limits::REGISTERS }>) {
+    fn restore(&mut self, registers: &[Register]) {
         let since_boot = self.registers.made_here();
         let foreign = self.view().is_some();
         let mut news = false;
@@ -258,7 +268,9 @@ impl Engine {
             (Standing::Works, None) => {
                 let signed = self.partition.proven == Some(self.config.file_hash);
                 let again = self.partition.proven_at + limits::STATE_PROOF;
-                if !signed || self.partition.on_disk != self.registers.digest() || now >= again {
+                let has_changed = self.partition.on_disk != self.registers.digest()
+                    || self.partition.volumes != self.volumes_to_store();
+                if !signed || has_changed || now >= again {
                     self.write_table(now);
                 } else {
                     self.schedule.set(Timer::Keep, again);
@@ -274,9 +286,12 @@ impl Engine {
     }
 
     fn write_table(&mut self, now: Now) {
+        let volumes = self.volumes_to_store();
+        self.note_stored(volumes, false);
         self.partition.writing = Some(Writing {
             serial: self.partition.serial(),
             digest: self.registers.digest(),
+            volumes,
             file: self.config.file_hash,
             since: now,
         });
@@ -286,7 +301,8 @@ impl Engine {
 
     /// Encodes the table for the disk.
     pub(super) fn table(&self) -> Block {
-        let registers = self.registers.in_turn(0);
+        let volumes = self.partition.writing.map_or(self.partition.volumes, |it| it.volumes);
+        let registers = self.registers.in_turn(0).chain(self.encode_stored(volumes));
         self.codec.seal_table(self.partition.serial(), registers)
     }
 }

@@ -7,7 +7,7 @@
 use super::Engine;
 use crate::claims::Hold;
 use crate::codec::{Assigned, Standing};
-use crate::config::Failback;
+use crate::config::{Affinity, Failback};
 use crate::limits;
 use crate::placement::{self, Nodes, Placed, Reasons, Scene, State, Step};
 use crate::schedule::Timer;
@@ -274,6 +274,7 @@ impl Engine {
     ) -> State {
         let n = group.index();
         let damped_until = self.groups[n].damping.map(|(at, lasts)| at + lasts);
+        let damped_until = damped_until.max(self.switch_settles_at(group, members));
         damped_until.into_iter().for_each(&mut *wake);
 
         let waiting = self.waiting(now, group, members, wake);
@@ -331,6 +332,24 @@ impl Engine {
             unfit,
             scores,
         }
+    }
+
+    /// Until when a group stays on a node that has lost its clients, because a move would take a
+    /// volume along and the other nodes' ports may follow. A port that flaps is no such event.
+    fn switch_settles_at(&self, group: GroupId, members: NodeSet) -> Option<Now> {
+        let bound = self.config.colocations.iter().filter(|pair| pair.affinity == Affinity::Must);
+        let mut companions = bound.filter(|pair| [pair.group, pair.with].contains(&group));
+        let has_data = |id| self.data(id).is_some();
+        if !has_data(group) && !companions.any(|pair| has_data(pair.group) || has_data(pair.with)) {
+            return None;
+        }
+        let runners =
+            members.iter().filter(|node| self.config.groups[group.index()].may_run(*node));
+        let changed_at = runners.filter_map(|node| {
+            let clients = self.detection.clients[node.index()];
+            clients.lost_since.or(clients.found_since).filter(|_| !clients.flaps)
+        });
+        changed_at.max().map(|at| at + limits::SWITCH_SETTLES)
     }
 
     /// Members that returned too recently for a delayed failback of a group.

@@ -34,7 +34,7 @@ impl Engine {
     /// of the instance. Other groups report whether this node reaches their servers.
     pub(super) fn fit(&self, id: GroupId) -> Option<i16> {
         match self.data(id) {
-            Some(_) => Some(self.copy_word(id)),
+            Some(_) => self.copy_word(id),
             None if self.config.promoted(id).is_some() => self.own_fitness(id),
             None => self.server_report(id),
         }

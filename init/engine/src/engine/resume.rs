@@ -4,6 +4,9 @@
 //! conditions as any start. Two things differ. Resources that are not exclusive keep running for a
 //! moment: the group is *suspended*. And it resumes even if it is unmanaged or in maintenance,
 //! because the operators left it running.
+//!
+//! A mirrored volume stays mounted during the suspension, which lasts while its writes are frozen. So
+//! its group is not released.
 
 use super::Engine;
 use super::desired_state::Desired;
@@ -12,25 +15,32 @@ use crate::group::{self, Member};
 use crate::limits;
 use crate::schedule::Timer;
 use crate::surface::{MemberState, Phase};
-use crate::types::{GroupId, NodeId, Now};
+use crate::types::{GroupId, NodeId, Now, ResourceId};
 
 impl Engine {
     /// Marks a group that should run here as interrupted by the lease's expiry. A running group is
-    /// also suspended, if the gates work and all its exclusive resources stop at once.
+    /// also suspended, if the gates work and each of its exclusive resources stops at once or cannot
+    /// write alone.
     pub(super) fn interrupt(&mut self, now: Now, id: GroupId) {
         let config = &self.config;
-        let is_light = group::exclusive(config, &config.groups[id.index()])
-            .all(|resource| config.exclusivity(resource).stops_at_once());
+        let file = &config.groups[id.index()];
+        let volume = self.data(id).filter(|_| self.may_freeze(id) && !file.guarded);
+        let is_light = group::exclusive(config, file)
+            .all(|it| config.exclusivity(it).stops_at_once() || Some(it) == volume);
+        let least = volume.map_or(Now::ZERO, |_| limits::FREEZE_NOTICED);
         let group = &mut self.groups[id.index()];
         group.is_interrupted = true;
         group.suspended_until = (is_light && self.gates.works && group.phase == Phase::Running)
-            .then(|| now + limits::SUSPENSION * config.timing.deadtime);
+            .then(|| now + least.max(limits::SUSPENSION * config.timing.deadtime));
     }
 
     /// Ends a group's suspension if it has timed out, or the group can no longer resume here. The
     /// resources that kept running are then stopped.
     pub(super) fn watch_suspension(&mut self, now: Now, id: GroupId, desired: Desired) {
-        let Some(until) = self.groups[id.index()].suspended_until else { return };
+        let Some(mut until) = self.groups[id.index()].suspended_until else { return };
+        if self.is_blocked_by_volume(id) {
+            until = until.max(now + limits::FREEZE_NOTICED);
+        }
         let mut members = self.config.groups[id.index()].members.iter();
         let goes_on = now < until
             && self.role() == MemberState::Member
@@ -39,16 +49,22 @@ impl Engine {
             && !members.any(|member| {
                 matches!(self.resources[member.index()], Member::Failed | Member::Stuck)
             });
-        match goes_on {
-            true => self.schedule.set(Timer::Run, until),
-            false => self.groups[id.index()].suspended_until = None,
+        self.groups[id.index()].suspended_until = goes_on.then_some(until);
+        if goes_on {
+            self.schedule.set(Timer::Run, until);
         }
     }
 
-    /// Whether a group is stopped, or suspended and released.
+    /// Whether a group is stopped, or suspended with all down that stops at once.
     pub(super) fn is_at_rest(&self, id: GroupId) -> bool {
         let group = &self.groups[id.index()];
-        group.phase == Phase::Idle || (group.suspended_until.is_some() && !group.claim.may_act())
+        let is_down = |resource: ResourceId| {
+            self.resources[resource.index()] == Member::Idle || Some(resource) == self.data(id)
+        };
+        group.phase == Phase::Idle
+            || (group.suspended_until.is_some()
+                && group::exclusive(&self.config, &self.config.groups[id.index()]).all(is_down)
+                && self.may_resume_mounted(id))
     }
 
     /// Whether the next start of a group here would be a resumption.

@@ -24,7 +24,6 @@ impl Engine {
             let group = GroupId::from_index(n);
             self.watch_guard(group);
             self.expire_bans(now, group);
-            self.watch_copy(now, group);
             self.watch_servers(now, group);
             self.weigh(group);
             self.meet(now, group);
@@ -48,7 +47,7 @@ impl Engine {
                 (Desired::Yield, Phase::Stopping | Phase::Blocked) => self.give_way(now, group),
                 _ => {}
             }
-            self.answer_copy(now, group);
+            self.tend_replica(now, group);
             self.advance(now, group);
             self.watch_release(now, group);
         }
@@ -248,7 +247,6 @@ impl Engine {
         }
         let (epoch, me) = (self.views.next_epoch(), self.config.me);
         let resumes = self.would_resume(id);
-        self.use_right(id);
         let over = self.groups[id.index()].newest_other(me);
         let group = &mut self.groups[id.index()];
         group.claim = Claim { hold: Hold::Holding, tenure: epoch, over };
@@ -365,6 +363,7 @@ impl Engine {
     fn start(&mut self, now: Now, resource: ResourceId, reason: Reason) {
         let by = now + self.config.resources[resource.index()].start_timeout;
         self.resources[resource.index()] = Member::Starting { by };
+        self.note_mount(resource);
         // The resource may send as soon as it is told to start.
         self.open_gate(now, resource);
         self.outbox.push(Queued::Start(resource, reason));
@@ -448,6 +447,7 @@ impl Engine {
 
     /// Handles starts and stops that take too long.
     fn watch_members(&mut self, now: Now) {
+        self.spare_blocked_members(now);
         for resource in self.config.resource_ids() {
             match self.resources[resource.index()] {
                 Member::Starting { by } if now >= by => self.start_failed(now, resource, true),
@@ -465,6 +465,24 @@ impl Engine {
             }
         }
         self.leaves_stuck();
+    }
+
+    /// Begins the time limits again for resources that wait for their volume.
+    fn spare_blocked_members(&mut self, now: Now) {
+        for id in self.config.group_ids() {
+            if !self.is_blocked_by_volume(id) {
+                continue;
+            }
+            for resource in &self.config.groups[id.index()].members {
+                let file = &self.config.resources[resource.index()];
+                match &mut self.resources[resource.index()] {
+                    _ if file.exclusivity.stops_at_once() => {}
+                    Member::Starting { by } => *by = now + file.start_timeout,
+                    Member::Stopping { by } => *by = now + file.stop_timeout,
+                    _ => {}
+                }
+            }
+        }
     }
 
     /// Whether the group must not run here at present: it failed, its stop failed, or it is guarded

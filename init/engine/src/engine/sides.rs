@@ -19,9 +19,11 @@ impl Engine {
 
     /// Whether `node` could serve a group if its side had quorum, judging by its last report.
     fn could_serve(&self, node: NodeId, id: GroupId) -> bool {
+        if !self.may_have_current_copy(node, id) {
+            return false;
+        }
         self.claim_of(node, id).may_act()
             || (self.config.groups[id.index()].may_run(node)
-                && self.may_have_current_copy(node, id)
                 && !self.is_banned_on(node, id)
                 && match self.is_pinned(id) {
                     true if node == self.config.me => self.would_resume(id),

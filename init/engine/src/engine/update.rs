@@ -15,7 +15,6 @@
 //! node joined. The run stage starts and stops groups.
 
 use super::Engine;
-use super::copies::Copies;
 use super::outbox::Queued;
 use super::place::Plan;
 use crate::codec::Assigned;
@@ -376,7 +375,8 @@ impl Engine {
         self.codec.adopt(&self.config);
         self.registers.adopt(&self.config);
         self.resources.resize(self.config.resources.len(), Member::Idle).expect("same capacity");
-        self.carry_groups(now, &old, &from, parts);
+        self.carry_groups(&old, &from, parts);
+        self.place_replicas();
         self.carry_plan(&from, lines);
         self.grants.adopt(&self.config);
         if let Some(witness) = &mut self.witness {
@@ -410,13 +410,10 @@ impl Engine {
 
     /// Carries the state of each group over to the group with the same tag. A group that was
     /// redefined has no failures yet, but its tenures still count.
-    fn carry_groups(&mut self, now: Now, file: &Config, from: &reload::From, parts: GroupSet) {
+    fn carry_groups(&mut self, file: &Config, from: &reload::From, parts: GroupSet) {
         let old = core::mem::replace(&mut self.groups, from.iter().map(|_| Group::new()).collect());
         for ((group, from), is) in self.groups.iter_mut().zip(from).zip(&self.config.groups) {
-            let Some(from) = from else {
-                group.copies = Copies::new(now);
-                continue;
-            };
+            let Some(from) = from else { continue };
             *group = old[from.index()].clone();
             group.awaits = None;
             // The members may have other positions now.

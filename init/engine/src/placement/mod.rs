@@ -119,7 +119,8 @@ pub struct State {
     pub prefer: Option<(NodeId, bool)>,
     /// Nodes that returned too recently for a delayed failback.
     pub waiting: NodeSet,
-    /// It moved for reachability within the damping window, and must not do so again.
+    /// It must not move for reachability at present: it did so lately, or it has data and a port has
+    /// just failed or returned.
     pub damped: bool,
     /// No node held it before.
     pub first: bool,

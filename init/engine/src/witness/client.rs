@@ -11,6 +11,7 @@ use super::codec::millis;
 use super::{Answer, Challenge, Codec, Question, WitnessFrame, Word};
 use crate::limits;
 use crate::pauses::Reading;
+use crate::record::Requests;
 use crate::sends::Sends;
 use crate::surface::Reject;
 use crate::types::{BootId, Key, NodeId, NodeSet, Now};
@@ -91,6 +92,14 @@ impl Client {
     /// witness: the voting members whose grants it would complete, with this node if it votes.
     /// Empty if no grant is needed.
     pub fn ask(&mut self, now: Now, side: NodeSet) -> WitnessFrame {
+        self.ask_with(now, side, Requests::default())
+    }
+
+    /// The same, with requests about records.
+    pub(crate) fn ask_with(&mut self, now: Now, side: NodeSet, requests: Requests) -> WitnessFrame {
+        // A witness that falls silent may have been rolled back, and reject a question with requests.
+        let takes_requests =
+            self.newest.is_some_and(|(answer, at)| answer.kept.is_some() && now <= at + self.wait);
         self.codec.ask(&Question {
             node: self.me,
             boot: self.boot.0,
@@ -98,6 +107,7 @@ impl Client {
             wait: millis(self.wait),
             side,
             heard: self.newest.map(|(answer, _)| answer.challenge.echo()),
+            requests: if takes_requests { requests } else { Requests::default() },
         })
     }
 

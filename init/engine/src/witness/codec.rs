@@ -7,9 +7,15 @@
 //! version 1 | kind 1 | cluster id 4, LE | body (postcard) | MAC 16
 //! ```
 //!
-//! An answer of kind 3 has [`Answer::last_rival`] after the body of kind 2. Older nodes reject it,
-//! and older witnesses reject any other question, so a node requests it by the lowest bit of the
-//! echoed clock: see `Challenge::echo`.
+//! Every release knows the question of kind 1 and the answer of kind 2. The other kinds append a field
+//! to one of those, and older releases reject them. So a node shows what it reads by the two lowest
+//! bits of the echoed clock (`Dialect`), and sends requests only to a witness that shows records.
+//!
+//! | kind | appends | to |
+//! | --- | --- | --- |
+//! | 3 | [`Answer::last_rival`] | kind 2 |
+//! | 4 | [`Answer::kept`] | kind 2 |
+//! | 5 | [`Question::requests`] | kind 1 |
 //!
 //! The MAC is HMAC-SHA-256 over a label and everything before it, truncated to 16 bytes (RFC 2104
 //! section 5). It is verified before the body is decoded. The label keeps these messages and
@@ -23,6 +29,7 @@ use sha2::Sha256;
 use super::WitnessFrame;
 use crate::codec::{COUNT_LIMIT, MAC, keyed};
 use crate::limits;
+use crate::record::{Requests, Table};
 use crate::surface::Reject;
 use crate::types::{BootId, Key, NodeId, NodeSet, Now};
 
@@ -33,7 +40,9 @@ const LABEL: &[u8; 16] = b"kodo witness 1\0\0";
 const HEADER: usize = 6;
 const QUESTION: u8 = 1;
 const ANSWER: u8 = 2;
-const LONG_ANSWER: u8 = 3;
+const ANSWER_WITH_RIVAL: u8 = 3;
+const ANSWER_WITH_RECORDS: u8 = 4;
+const QUESTION_WITH_REQUESTS: u8 = 5;
 
 /// A node's question to the witness.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -51,6 +60,28 @@ pub struct Question {
     pub side: NodeSet,
     /// The newest challenge that it received.
     pub heard: Option<Challenge>,
+    /// Its requests about the records of volumes.
+    #[serde(skip)]
+    pub requests: Requests,
+}
+
+/// The newest kind of answer that a node reads.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Dialect {
+    Plain,
+    /// Releases up to 0.5.0 prove by [`Answer::last_rival`] that a replica is current.
+    Rival,
+    /// Only such a node claims the record before it writes alone.
+    Records,
+}
+
+/// The records that a witness keeps for a cluster.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub struct Kept {
+    /// Those that nodes may rely on.
+    pub records: Table,
+    /// Its disk has not taken the last write, so no claim succeeds.
+    pub is_failing: bool,
 }
 
 /// Proof of when a question was made: the witness's clock, from an earlier answer.
@@ -82,9 +113,12 @@ pub struct Answer {
     /// The node with a grant: the asker, or the one that blocks it; otherwise any.
     pub holder: Option<Holder>,
     /// A number that grows with each grant of this witness incarnation to another node than the
-    /// asker. `None` unless the question requested it and the witness knows it.
+    /// asker. Only for nodes of older releases.
     #[serde(skip)]
     pub last_rival: Option<u64>,
+    /// `None` from a witness of an older release, and for a question that echoes none of its challenges.
+    #[serde(skip)]
+    pub kept: Option<Kept>,
 }
 
 /// The witness's verdict on one question.
@@ -115,24 +149,28 @@ pub struct Holder {
 }
 
 impl Challenge {
-    /// The challenge of a witness whose clock shows `now`. The microseconds are even.
+    /// The challenge of a witness whose clock shows `now`. The microseconds are a multiple of four.
     pub(super) fn new(life: u64, now: Now) -> Challenge {
-        Challenge { life, at: u64::try_from(now.as_micros()).unwrap_or(u64::MAX) & !1 }
+        Challenge { life, at: u64::try_from(now.as_micros()).unwrap_or(u64::MAX) & !3 }
     }
 
-    /// The echo that requests a long answer. Its microseconds are odd, and never later.
+    /// The echo of [`Dialect::Records`]. It is never later, whichever release made the challenge.
     pub(super) fn echo(self) -> Challenge {
-        Challenge { at: self.at.checked_sub(1).map_or(0, |earlier| earlier | 1), ..self }
+        Challenge { at: (self.at & !3).saturating_sub(3), ..self }
     }
 
     /// When this witness made the challenge of an echo.
     pub(super) fn issued_at(self) -> Now {
-        Now::from_micros(self.at.saturating_add(self.at & 1))
+        Now::from_micros(self.at.saturating_add(3) & !3)
     }
 
-    /// Whether this echo requests a long answer from the witness incarnation `life`.
-    pub(super) fn requests_long_answer(self, life: u64) -> bool {
-        self.life == life && self.at & 1 == 1
+    /// What the node of this echo reads.
+    pub(super) fn dialect(self) -> Dialect {
+        match self.at & 3 {
+            1 => Dialect::Records,
+            3 => Dialect::Rival,
+            _ => Dialect::Plain,
+        }
     }
 }
 
@@ -194,16 +232,26 @@ impl Codec {
         Codec { cluster_id, mac }
     }
 
+    /// Tells keys apart without revealing them.
+    pub fn fingerprint(&self) -> u32 {
+        let mac = self.mac.clone().finalize().into_bytes();
+        u32::from_le_bytes([mac[0], mac[1], mac[2], mac[3]])
+    }
+
     /// Encodes a question.
     pub fn ask(&self, question: &Question) -> WitnessFrame {
-        self.seal(QUESTION, question)
+        if question.requests == Requests::default() {
+            return self.seal(QUESTION, question);
+        }
+        self.seal(QUESTION_WITH_REQUESTS, &(question, question.requests))
     }
 
     /// Encodes an answer.
     pub fn answer(&self, answer: &Answer) -> WitnessFrame {
-        match answer.last_rival {
-            Some(last_rival) => self.seal(LONG_ANSWER, &(answer, last_rival)),
-            None => self.seal(ANSWER, answer),
+        match (answer.kept, answer.last_rival) {
+            (Some(kept), _) => self.seal(ANSWER_WITH_RECORDS, &(answer, kept)),
+            (None, Some(last_rival)) => self.seal(ANSWER_WITH_RIVAL, &(answer, last_rival)),
+            (None, None) => self.seal(ANSWER, answer),
         }
     }
 
@@ -212,7 +260,12 @@ impl Codec {
     /// # Errors
     /// [`Reject::Malformed`], [`Reject::OtherCluster`] or [`Reject::Forged`].
     pub fn question(&self, bytes: &[u8]) -> Result<Question, Reject> {
-        let question: Question = self.open(QUESTION, bytes)?;
+        let question = if bytes.get(1) == Some(&QUESTION_WITH_REQUESTS) {
+            let (question, requests) = self.open(QUESTION_WITH_REQUESTS, bytes)?;
+            Question { requests, ..question }
+        } else {
+            self.open(QUESTION, bytes)?
+        };
         question.valid().then_some(question).ok_or(Reject::Malformed)
     }
 
@@ -221,11 +274,16 @@ impl Codec {
     /// # Errors
     /// [`Reject::Malformed`], [`Reject::OtherCluster`] or [`Reject::Forged`].
     pub fn heard(&self, bytes: &[u8]) -> Result<Answer, Reject> {
-        let answer = if bytes.get(1) == Some(&LONG_ANSWER) {
-            let (answer, last_rival) = self.open(LONG_ANSWER, bytes)?;
-            Answer { last_rival: Some(last_rival), ..answer }
-        } else {
-            self.open(ANSWER, bytes)?
+        let answer = match bytes.get(1) {
+            Some(&ANSWER_WITH_RECORDS) => {
+                let (answer, kept) = self.open(ANSWER_WITH_RECORDS, bytes)?;
+                Answer { kept: Some(kept), ..answer }
+            }
+            Some(&ANSWER_WITH_RIVAL) => {
+                let (answer, last_rival) = self.open(ANSWER_WITH_RIVAL, bytes)?;
+                Answer { last_rival: Some(last_rival), ..answer }
+            }
+            _ => self.open(ANSWER, bytes)?,
         };
         answer.valid().then_some(answer).ok_or(Reject::Malformed)
     }

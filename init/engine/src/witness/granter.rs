@@ -1,13 +1,14 @@
 //! The witness's decision for one cluster: which side gets its grant.
 //!
-//! Owns the grants, and the known incarnations of nodes. The parent module explains the rules. Time,
+//! Owns the grants, the records of volumes, and the known incarnations of nodes. The parent module explains the rules. Time,
 //! the witness's incarnation and decoded messages are arguments.
 
 use heapless::Vec;
 
-use super::codec::millis;
-use super::{Answer, Challenge, Holder, Question, Word};
+use super::codec::{Dialect, millis};
+use super::{Answer, Challenge, Holder, Kept, Question, Word};
 use crate::limits;
+use crate::record::{Records, Table};
 use crate::surface::Reject;
 use crate::types::{BootId, NodeId, NodeSet, Now};
 
@@ -15,7 +16,8 @@ use crate::types::{BootId, NodeId, NodeSet, Now};
 ///
 /// # Contract
 /// `now` is a clock that never goes back while the program runs, and also runs while the machine
-/// sleeps. `life` is random, drawn at every start of the program.
+/// sleeps. `life` is random, drawn at every start of the program. A witness with a disk writes
+/// [`Granter::unstored`] after each question, and reports the result to [`Granter::handle_stored`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Granter {
     life: u64,
@@ -25,6 +27,8 @@ pub struct Granter {
     lives: Vec<Life, { limits::WITNESS_LIVES }>,
     /// By node: the stamp of its newest grant, or 0. See [`Granter::stamp`].
     stamps: [u64; limits::NODES],
+    records: Records,
+    is_disk_failing: bool,
 }
 
 /// An incarnation of a node that asked a fresh question lately.
@@ -40,14 +44,36 @@ struct Life {
 }
 
 impl Granter {
-    /// Creates a witness that has just started. It grants nothing for `hold_off`.
-    pub fn new(life: u64, hold_off: Now, now: Now) -> Granter {
+    /// Creates a witness that has just started. It grants nothing for `hold_off`. `stored` is what it
+    /// has read from its disk, or `None` if it has no disk.
+    pub fn new(life: u64, hold_off: Now, now: Now, stored: Option<Table>) -> Granter {
         Granter {
             life,
             hold_off,
             free_at: now + hold_off,
             lives: Vec::new(),
             stamps: [0; limits::NODES],
+            records: Records::new(life, stored),
+            is_disk_failing: false,
+        }
+    }
+
+    /// The records to write, unless they are on the disk already.
+    pub fn unstored(&self) -> Option<Table> {
+        self.records.unstored()
+    }
+
+    /// The records that nodes may rely on.
+    pub fn records(&self) -> Table {
+        self.records.shown()
+    }
+
+    /// Takes the result of a write: the table that is on the disk, or `None` if the write has failed
+    /// or is overdue.
+    pub fn handle_stored(&mut self, table: Option<Table>) {
+        self.is_disk_failing = table.is_none();
+        if let Some(table) = table {
+            self.records.handle_stored(table);
         }
     }
 
@@ -62,7 +88,8 @@ impl Granter {
         }
         let word =
             if self.remember(now, question) { self.decide(now, question) } else { Word::Unproven };
-        let is_long = question.heard.is_some_and(|heard| heard.requests_long_answer(self.life));
+        let dialect = self.dialect(question);
+        let kept = Kept { records: self.records.shown(), is_failing: self.is_disk_failing };
         let rivals = self.stamps.iter().enumerate().filter(|(n, _)| *n != question.node.index());
         Ok(Answer {
             node: question.node,
@@ -72,7 +99,8 @@ impl Granter {
             challenge: Challenge::new(self.life, now),
             word,
             holder: self.holder(now, question),
-            last_rival: rivals.map(|(_, stamp)| *stamp).max().filter(|_| is_long),
+            last_rival: rivals.map(|(_, stamp)| *stamp).max().filter(|_| dialect == Dialect::Rival),
+            kept: (dialect == Dialect::Records).then_some(kept),
         })
     }
 
@@ -86,6 +114,12 @@ impl Granter {
     /// How much longer it grants nothing.
     pub fn holds_off(&self, now: Now) -> Now {
         self.free_at.saturating_sub(now)
+    }
+
+    /// Another release may have made the challenge of another incarnation.
+    fn dialect(&self, question: &Question) -> Dialect {
+        let heard = question.heard.filter(|heard| heard.life == self.life);
+        heard.map_or(Dialect::Plain, Challenge::dialect)
     }
 
     /// Drops incarnations that no longer matter.
@@ -135,6 +169,9 @@ impl Granter {
 
     /// The verdict on a fresh question. Gives the grant if the rules allow it.
     fn decide(&mut self, now: Now, question: &Question) -> Word {
+        for request in question.requests.into_iter().flatten() {
+            self.records.handle_request(question.node, request);
+        }
         // Reported even without need, because this fault would block every later grant.
         if question.wait() > self.hold_off {
             return Word::WaitTooLong;
@@ -147,6 +184,10 @@ impl Granter {
         }
         if self.in_the_way(now, question).is_some() {
             return Word::Taken;
+        }
+        // With this vote, a node of an older release may write alone without a claim.
+        if self.dialect(question) != Dialect::Records && !self.records.erase(|_| true) {
+            return Word::HoldingOff(1);
         }
         let asker = self.lives.iter_mut().find(|life| life.asked(question));
         let Some(asker) = asker else {

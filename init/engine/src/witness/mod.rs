@@ -44,8 +44,8 @@
 //!   witness must not be restored from a snapshot without a restart, and there must be only one of
 //!   it.
 //!
-//! An answer also shows whether any other node got a grant since an earlier answer
-//! ([`Answer::last_rival`]). A replica that is still current proves that by it.
+//! The witness also keeps the [records](crate::record) of a pair's mirrored volumes. A fresh question
+//! may have requests about them, and each answer shows them.
 //!
 //! If the witness's machine stops for a while, its grants last longer, which is safe.
 
@@ -56,7 +56,7 @@ mod granter;
 mod tests;
 
 pub use client::{Client, Heard, Reach};
-pub use codec::{Answer, Challenge, Codec, Holder, Question, Word};
+pub use codec::{Answer, Challenge, Codec, Holder, Kept, Question, Word};
 pub use granter::Granter;
 
 use crate::limits;

@@ -2,6 +2,7 @@
 //! act by one witness's grant.
 
 use super::*;
+use crate::record::{Generation, Record, Request, Requests, Table};
 use crate::surface::Reject;
 use crate::timing;
 use crate::types::{BootId, Key, NodeId, NodeSet, Now};
@@ -40,6 +41,7 @@ mod layout {
             wait: 1_515,
             side: NodeSet::only(B),
             heard: Some(challenge()),
+            requests: Requests::default(),
         }
     }
 
@@ -57,6 +59,7 @@ mod layout {
             word: Word::HoldingOff(300),
             holder: Some(Holder { node: A, left: 999 }),
             last_rival: None,
+            kept: None,
         }
     }
 
@@ -116,20 +119,44 @@ mod layout {
     #[test]
     fn only_a_node_that_requests_it_gets_a_long_answer() {
         let now = Now::from_micros(5_000_001);
-        let mut granter = Granter::new(LIFE, ms(2000), Now::ZERO);
+        let mut granter = Granter::new(LIFE, ms(2000), Now::ZERO, None);
         let mut ask = |seq, heard| {
             granter.judge(now, &Question { seq, heard, ..question() }).expect("an answer")
         };
         let first = ask(1, Some(Challenge { life: LIFE + 1, at: 7 }));
         assert_eq!(first.last_rival, None, "the challenge of an older witness may be odd");
         assert_eq!(ask(2, Some(first.challenge)).last_rival, None, "older nodes echo it as it is");
-        let long = ask(3, Some(first.challenge.echo()));
-        assert_eq!((long.word, long.last_rival), (Word::Granted, Some(0)));
+        let long = ask(3, Some(Challenge { at: first.challenge.at - 1, ..first.challenge }));
+        assert_eq!((long.word, long.last_rival, long.kept), (Word::Granted, Some(0), None));
+        let newest = ask(4, Some(first.challenge.echo()));
+        assert!(newest.last_rival.is_none() && newest.kept.is_some());
+    }
+
+    #[test]
+    fn records_are_erased_on_disk_before_a_node_of_an_older_release_gets_a_vote() {
+        let now = Now::from_secs(5);
+        let mut granter = Granter::new(LIFE, ms(2000), Now::ZERO, Some(Table::default()));
+        let challenge = Challenge::new(LIFE, now);
+        let requests = [Some(Request { volume: 7, claim: None }), None, None, None];
+        let (heard, side) = (Some(challenge.echo()), NOBODY);
+        let opens = Question { node: A, heard, side, requests, ..question() };
+        granter.judge(now, &opens).expect("an answer");
+        granter.handle_stored(granter.unstored());
+        assert!(granter.records()[0].is_some());
+        let older = |seq| Question { seq, heard: Some(challenge), ..question() };
+        for seq in 1..3 {
+            assert_eq!(granter.judge(now, &older(seq)).map(|it| it.word), Ok(Word::HoldingOff(1)));
+        }
+        assert_eq!(granter.unstored(), Some(Table::default()));
+        granter.handle_stored(granter.unstored());
+        assert_eq!(granter.judge(now, &older(3)).map(|it| it.word), Ok(Word::Granted));
     }
 
     #[test]
     fn the_longest_messages_fit() {
         let most = Challenge { life: u64::MAX, at: u64::MAX };
+        let (volume, generation) = (u32::MAX, Generation { id: u32::MAX, number: u32::MAX });
+        let records = [Some(Record { volume, generation, claimant: Some(NodeId(31)) }); _];
         let question = Question {
             node: NodeId(31),
             boot: u64::MAX,
@@ -137,6 +164,7 @@ mod layout {
             wait: u32::MAX,
             side: NodeSet(u32::MAX),
             heard: Some(most),
+            requests: [Some(Request { volume, claim: Some(generation) }); _],
         };
         let answer = Answer {
             node: NodeId(31),
@@ -146,7 +174,8 @@ mod layout {
             challenge: most,
             word: Word::HoldingOff(u32::MAX),
             holder: Some(Holder { node: NodeId(31), left: u32::MAX }),
-            last_rival: Some(u64::MAX),
+            last_rival: None,
+            kept: Some(Kept { records, is_failing: true }),
         };
         assert!(codec().ask(&question).len() <= limits::WITNESS);
         assert!(codec().answer(&answer).len() <= limits::WITNESS);
@@ -258,7 +287,7 @@ impl Room {
     }
 
     fn fresh() -> Room {
-        Room { granter: Granter::new(LIFE, HOLD_OFF, Now::ZERO), now: Now::ZERO }
+        Room { granter: Granter::new(LIFE, HOLD_OFF, Now::ZERO, None), now: Now::ZERO }
     }
 
     fn node(&self, node: NodeId, boot: u64) -> Client {
@@ -395,7 +424,7 @@ fn a_restarted_witness_holds_off_and_does_not_know_the_old_challenge() {
     let mut room = Room::new();
     let (mut a, mut b) = (room.acquainted(A, 1), room.acquainted(B, 2));
     assert_eq!(room.ask_for_itself(&mut a), Word::Granted);
-    room.granter = Granter::new(LIFE + 1, HOLD_OFF, room.now);
+    room.granter = Granter::new(LIFE + 1, HOLD_OFF, room.now, None);
     assert_eq!(room.ask_for_itself(&mut b), Word::Unproven);
     let left = u32::try_from(HOLD_OFF.as_millis()).expect("short");
     assert_eq!(room.ask_for_itself(&mut b), Word::HoldingOff(left));
@@ -578,7 +607,7 @@ mod client {
         let mut room = Room::new();
         let mut a = room.acquainted(A, 1);
         assert_eq!(a.life(), Some(LIFE));
-        room.granter = Granter::new(LIFE + 1, HOLD_OFF, room.now);
+        room.granter = Granter::new(LIFE + 1, HOLD_OFF, room.now, None);
         let asked = a.ask(room.now, NodeSet::only(A));
         let answer = room.judge(&asked).expect("new");
         let heard = a.hear(room.now, &answer).expect("its answer");
@@ -715,7 +744,7 @@ mod schedules {
                 nodes,
                 rates,
                 sides,
-                granter: Granter::new(0, hold_off, Now::ZERO),
+                granter: Granter::new(0, hold_off, Now::ZERO, None),
                 witness,
                 witness_lives: 0,
                 hold_off,
@@ -766,7 +795,7 @@ mod schedules {
                 Step::RestartWitness(permille) => {
                     self.witness_lives += 1;
                     self.witness = Clock { began: self.now, permille };
-                    self.granter = Granter::new(self.witness_lives, self.hold_off, Now::ZERO);
+                    self.granter = Granter::new(self.witness_lives, self.hold_off, Now::ZERO, None);
                 }
                 Step::Restart(node) => {
                     let node = NodeId::from_index(node % self.nodes);

@@ -84,6 +84,8 @@ pub struct MirrorSetup {
     pub first: bool,
     /// Days between two comparisons of the copies; `None` for never.
     pub compare: Option<u32>,
+    /// A disk that does not answer for this long has failed.
+    pub disk_timeout: Duration,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

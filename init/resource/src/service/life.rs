@@ -390,6 +390,21 @@ impl Service {
         }
     }
 
+    /// Begins the running time limit again, because the service waits for its volume.
+    pub(crate) fn spare(&mut self, now: Now) {
+        match &mut self.phase {
+            Phase::Spawning { until, .. } | Phase::Starting { until, .. } => {
+                *until = after(now, self.config.start_timeout);
+            }
+            Phase::Ready { prober: Some(prober), .. } => prober.postpone(now),
+            Phase::Terminating { kill_at, .. } if self.role == Promotion::Plain => {
+                *kill_at = after(now, self.config.stop_timeout);
+            }
+            Phase::Killing { give_up: Some(at), .. } => *at = after(now, limits::KILL_TIMEOUT),
+            _ => {}
+        }
+    }
+
     pub(crate) fn timer(&mut self, now: Now) {
         match &mut self.phase {
             Phase::Backoff { until } if *until <= now => self.spawn(now),

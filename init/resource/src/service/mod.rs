@@ -320,6 +320,12 @@ impl Supervisor {
         self.services.iter_mut().for_each(|service| service.stalled(gap));
     }
 
+    /// Takes the news that a service waits for its volume, so that it can neither answer nor stop.
+    /// Its time limits and health checks begin again.
+    pub fn spare(&mut self, now: Now, service: ServiceIndex) {
+        self.services[usize::from(service.0)].spare(now);
+    }
+
     /// Runs all timers. Early and repeated calls have no effect.
     pub fn handle_timer(&mut self, now: Now) {
         for service in &mut self.services {

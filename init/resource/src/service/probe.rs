@@ -86,6 +86,12 @@ impl Prober {
         self.config = config;
     }
 
+    /// Forgets the probe in flight and the failed ones, and sends the next one an interval from now.
+    pub(crate) fn postpone(&mut self, now: Now) {
+        self.next = Next::At(now.saturating_add(self.config.interval));
+        (self.bad, self.doubt_since, self.examine) = (0, None, None);
+    }
+
     /// Whether to send a probe now. Returns true once for each probe.
     pub(crate) fn take_due(&mut self) -> bool {
         match self.next {

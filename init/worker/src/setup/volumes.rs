@@ -39,6 +39,7 @@ pub(super) fn volume(
                     .filter(|_| volume.lan_fallback),
                 first: link.own < link.peer,
                 compare,
+                disk_timeout: volume.disk_timeout,
             })
         }
         Store::Shared(partition) => StoreSetup::Shared(SharedSetup {

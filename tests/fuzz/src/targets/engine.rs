@@ -115,7 +115,7 @@ fn run_witness(bytes: &[u8]) {
         Ok(question) => {
             assert_eq!(codec.question(&codec.ask(&question)), Ok(question));
             let now = Now::from_secs(1);
-            let mut granter = Granter::new(LIFE, Now::from_secs(60), Now::ZERO);
+            let mut granter = Granter::new(LIFE, Now::from_secs(60), Now::ZERO, None);
             let answer = granter.judge(now, &question).expect("the first of its life");
             assert_ne!(answer.word, Word::Granted, "it holds off");
             assert_eq!(codec.heard(&codec.answer(&answer)), Ok(answer));
@@ -157,7 +157,7 @@ fn signed_for_witness(bytes: &[u8]) -> Vec<u8> {
 /// Messages between a pair and its witness, without the MAC.
 fn messages() -> Vec<Vec<u8>> {
     let codec = witness::Codec::new(CLUSTER, &WITNESS_KEY);
-    let mut granter = Granter::new(LIFE, Now::from_secs(60), Now::ZERO);
+    let mut granter = Granter::new(LIFE, Now::from_secs(60), Now::ZERO, None);
     let mut messages = Vec::new();
     let mut clients = [0, 1].map(|node| client(NodeId(node)));
     for second in [1, 2, 61, 62] {

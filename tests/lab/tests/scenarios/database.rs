@@ -1,12 +1,12 @@
 //! A database on a mirrored volume, while a client writes. No fault loses an acknowledged record.
 //! The disks are judged from outside, by their files.
 //!
-//! Concerns: `-volume/` `volume/mirror` `engine/copies`
+//! Concerns: `-volume/` `volume/mirror` `engine/replica`
 
 use std::time::Duration;
 
 use kodo_qemu::Direction;
-use kodo_tests_lab::{DATABASE, MARIADB, Story};
+use kodo_tests_lab::{Cluster, DATABASE, MARIADB, Story};
 use serde_json::json;
 
 use crate::sql::{self, Client, SLOW};
@@ -15,8 +15,8 @@ use crate::volumes::shrink_disk;
 /// A fault, for the node that serves and the other one. It ends with its repair.
 type Fault = fn(&Story, &mut Client, &str, &str);
 
-fn suffers(faults: &[Fault]) {
-    let (story, mut client) = sql::start(DATABASE);
+fn suffers(cluster: Cluster, faults: &[Fault]) {
+    let (story, mut client) = sql::start(cluster);
     for fault in faults {
         story.settled();
         client.has_lost_nothing(&story, "healthy");
@@ -35,11 +35,11 @@ fn suffers(faults: &[Fault]) {
     story.end();
 }
 
-/// The volume on a node's disk, without DRBD's metadata at its end.
+/// The volume on a node's disk, without the state partition before it and DRBD's metadata at its end.
 fn data(story: &Story, node: &str) -> Vec<u8> {
     let mut disk = std::fs::read(story.lab.disk(node).expect("a disk")).expect("its file");
     disk.truncate(disk.len() - (1 << 20) - (64 << 10));
-    disk
+    disk.split_off(2 << 20)
 }
 
 fn drill(story: &Story, client: &mut Client, [active, other]: [&str; 2], kind: &str) {
@@ -73,35 +73,38 @@ fn mariadb_survives_a_power_loss() {
 #[test]
 #[ignore = "long"]
 fn one_way_and_silent_faults_cause_a_failover() {
-    suffers(&[
-        |story, client, active, other| {
-            story.agree();
-            story.fault(&format!("lan-{active}"), |faults| faults.drop = true);
-            story.served_by(other, SLOW);
-            client.has_lost_nothing(story, "the active node's LAN dies with its carrier up");
-            story.lab.heal_all();
-        },
-        |story, client, active, other| {
-            story.agree();
-            for cable in ["crossover", &format!("lan-{active}")] {
-                let to = Direction::To(active.to_owned());
-                story.lab.fault(cable, &to, |faults| faults.drop = true).expect("a cable");
-            }
-            story.served_by(other, SLOW);
-            client.has_lost_nothing(story, "the active node is deaf");
-            story.lab.heal_all();
-        },
-        |story, client, active, other| {
-            story.simulate(&format!("--fail {active}"));
-            story.lab.stall_witness(true).expect("a witness");
-            story.lab.power_off(active).expect("power");
-            story.watch(Duration::from_millis(3500));
-            story.lab.stall_witness(false).expect("a witness");
-            story.served_by(other, SLOW);
-            client.has_lost_nothing(story, "the witness stalls during a failover");
-            story.power_back(active);
-        },
-    ]);
+    suffers(
+        DATABASE,
+        &[
+            |story, client, active, other| {
+                story.agree();
+                story.fault(&format!("lan-{active}"), |faults| faults.drop = true);
+                story.served_by(other, SLOW);
+                client.has_lost_nothing(story, "the active node's LAN dies with its carrier up");
+                story.lab.heal_all();
+            },
+            |story, client, active, other| {
+                story.agree();
+                for cable in ["crossover", &format!("lan-{active}")] {
+                    let to = Direction::To(active.to_owned());
+                    story.lab.fault(cable, &to, |faults| faults.drop = true).expect("a cable");
+                }
+                story.served_by(other, SLOW);
+                client.has_lost_nothing(story, "the active node is deaf");
+                story.lab.heal_all();
+            },
+            |story, client, active, other| {
+                story.simulate(&format!("--fail {active}"));
+                story.lab.stall_witness(true).expect("a witness");
+                story.lab.power_off(active).expect("power");
+                story.watch(Duration::from_millis(3500));
+                story.lab.stall_witness(false).expect("a witness");
+                story.served_by(other, SLOW);
+                client.has_lost_nothing(story, "the witness stalls during a failover");
+                story.power_back(active);
+            },
+        ],
+    );
 }
 
 /// Too many clients restart nothing. A full volume is reported, and `grow` alone ends the outage.
@@ -150,54 +153,61 @@ fn database_is_overloaded_and_fills_its_volume() {
 #[test]
 #[ignore = "long"]
 fn machines_fail() {
-    suffers(&[
-        |story, client, active, other| {
-            story.power_loss(active, other, SLOW);
-            client.has_lost_nothing(story, "power loss");
-            story.power_back(active);
-        },
-        |story, client, active, other| drill(story, client, [active, other], "kernel-panic"),
-        |story, client, active, other| drill(story, client, [active, other], "pid1-stuck"),
-        |story, client, active, other| {
-            story.agree();
-            [active, other].iter().for_each(|node| story.lab.power_off(node).expect("power"));
-            story.lab.power_on_all().expect("power");
-            client.has_lost_nothing(story, "power cut of both");
-        },
-    ]);
+    suffers(
+        DATABASE,
+        &[
+            |story, client, active, other| {
+                story.power_loss(active, other, SLOW);
+                client.has_lost_nothing(story, "power loss");
+                story.power_back(active);
+            },
+            |story, client, active, other| drill(story, client, [active, other], "kernel-panic"),
+            |story, client, active, other| drill(story, client, [active, other], "pid1-stuck"),
+            |story, client, active, other| {
+                story.agree();
+                [active, other].iter().for_each(|node| story.lab.power_off(node).expect("power"));
+                story.lab.power_on_all().expect("power");
+                client.has_lost_nothing(story, "power cut of both");
+            },
+        ],
+    );
 }
 
 #[test]
 #[ignore = "long"]
 fn cables_are_cut() {
-    suffers(&[
-        |story, client, active, other| {
-            let before = story.now();
-            story.cut(&["crossover"]);
-            story.says(active, "mirrored over the LAN", before, SLOW);
-            client.has_lost_nothing(story, "crossover cut");
-            for node in [active, other] {
-                story.volume(node, "in sync over the LAN", |volume| volume["copy"] == "in-sync");
-            }
-            story.power_loss(active, other, SLOW);
-            client.has_lost_nothing(story, "power loss without a crossover");
-            story.heal(&["crossover"]);
-            story.power_back(active);
-            story.says(other, "mirrored over the crossover again", before, SLOW);
-        },
-        |story, client, active, other| {
-            story.isolate(active);
-            client.has_lost_nothing(story, "all paths cut");
-            writes_alone(story, client, active, other);
-        },
-        |story, client, active, other| {
-            story.agree();
-            story.cut(&["crossover", &format!("lan-{active}")]);
-            story.served_by(other, SLOW);
-            client.has_lost_nothing(story, "all cables of the primary cut");
-            writes_alone(story, client, other, active);
-        },
-    ]);
+    suffers(
+        DATABASE,
+        &[
+            |story, client, active, other| {
+                let before = story.now();
+                story.cut(&["crossover"]);
+                story.says(active, "mirrored over the LAN", before, SLOW);
+                client.has_lost_nothing(story, "crossover cut");
+                for node in [active, other] {
+                    story
+                        .volume(node, "in sync over the LAN", |volume| volume["copy"] == "in-sync");
+                }
+                story.power_loss(active, other, SLOW);
+                client.has_lost_nothing(story, "power loss without a crossover");
+                story.heal(&["crossover"]);
+                story.power_back(active);
+                story.says(other, "mirrored over the crossover again", before, SLOW);
+            },
+            |story, client, active, other| {
+                story.isolate(active);
+                client.has_lost_nothing(story, "all paths cut");
+                writes_alone(story, client, active, other);
+            },
+            |story, client, active, other| {
+                story.agree();
+                story.cut(&["crossover", &format!("lan-{active}")]);
+                story.served_by(other, SLOW);
+                client.has_lost_nothing(story, "all cables of the primary cut");
+                writes_alone(story, client, other, active);
+            },
+        ],
+    );
 }
 
 /// Fails unless only the first node's disk changes while records are written. Then heals the split.
@@ -218,21 +228,25 @@ fn disks_fail() {
         story.lab.power_off(active).expect("power");
         story.power_back(active);
     }
-    suffers(&[
-        |story, client, active, other| {
-            story.simulate(&format!("--fail {active}"));
-            story.lab.disk_fails(active).expect("a disk");
-            moves_on(story, client, [active, other], "the primary's disk fails");
-        },
-        |story, client, active, other| {
-            story.simulate(&format!("--fail {active}"));
-            story.lab.disk_hangs(active).expect("a disk");
-            moves_on(story, client, [active, other], "the primary's disk hangs");
-        },
-        |story, client, active, other| {
-            story.lab.disk_hangs(other).expect("a disk");
-            story.volume(active, "alone", |volume| volume["copy"] == "alone");
-            moves_on(story, client, [other, active], "the standby's disk hangs");
-        },
-    ]);
+    let impatient = DATABASE.with(&[("mount = ", "disk_timeout = \"30s\"\nmount = ")]);
+    suffers(
+        impatient,
+        &[
+            |story, client, active, other| {
+                story.simulate(&format!("--fail {active}"));
+                story.lab.disk_fails(active).expect("a disk");
+                moves_on(story, client, [active, other], "the primary's disk fails");
+            },
+            |story, client, active, other| {
+                story.simulate(&format!("--fail {active}"));
+                story.lab.disk_hangs(active).expect("a disk");
+                moves_on(story, client, [active, other], "the primary's disk hangs");
+            },
+            |story, client, active, other| {
+                story.lab.disk_hangs(other).expect("a disk");
+                story.volume(active, "alone", |volume| volume["copy"] == "alone");
+                moves_on(story, client, [other, active], "the standby's disk hangs");
+            },
+        ],
+    );
 }

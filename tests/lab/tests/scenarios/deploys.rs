@@ -35,10 +35,7 @@ impl Shop {
             "oci = \"{}/image.tar\"\nwritable = [\"/run/nginx\"]\nstop_signal = \"SIGQUIT\"\n",
             home.path().display()
         );
-        let cluster = cluster
-            .changed()
-            .with([STATE, &[("CONTAINER", origin.leak())]].concat().leak())
-            .changed();
+        let cluster = cluster.changed().with(vec![("CONTAINER", &*origin.leak())].leak()).changed();
         let story = Story::dark_on(cluster, |options| {
             (options.memory_mb, options.state_mb) = (memory_mb, 16);
             // The load has its own client.
@@ -126,7 +123,8 @@ impl Shop {
 }
 
 fn hot_standby() -> Shop {
-    Shop::boot(PAIR.with(&[("kind = \"builtin\"", "CONTAINER\nmode = \"everywhere\"")]), 0, 256)
+    let service = [("kind = \"builtin\"", "CONTAINER\nmode = \"everywhere\"")];
+    Shop::boot(PAIR.with([STATE, &service].concat().leak()), 0, 256)
 }
 
 #[test]

@@ -6,6 +6,7 @@ mod addresses;
 mod agents;
 mod applications;
 mod archives;
+mod bad_days;
 mod balancer;
 mod bare;
 mod boot_ways;

@@ -1,6 +1,6 @@
 //! A service whose records are on a mirrored volume, on the kernel's DRBD.
 //!
-//! Concerns: `helpers/volume` `engine/copies` `node/src/volumes` `resource/src/volume`
+//! Concerns: `helpers/volume` `engine/replica` `node/src/volumes` `resource/src/volume`
 
 use std::collections::BTreeSet;
 use std::os::unix::fs::FileExt as _;
@@ -93,8 +93,7 @@ fn node_that_was_replaced_in_a_stall_resets_at_once_and_loses_no_record() {
     story.measured();
 }
 
-/// 0.4.0 does not report whether its replica is level. With each release as the standby, an old replica
-/// stays unused, and a current one takes over.
+/// With each release as the standby, an old replica stays unused, and a current one takes over.
 #[test]
 #[ignore = "long"]
 fn records_survive_beside_the_previous_release() {
@@ -147,7 +146,7 @@ fn an_old_copy_serves_only_by_order() {
 
     story.agree();
     volume(&story, &["vouch", &other], 64, "--yes");
-    volume(&story, &["vouch", &other, "--yes"], 0, "MAY BE OLD");
+    volume(&story, &["vouch", &other, "--yes"], 0, "OUTDATED");
     story.served_by(&other, SOON);
     kept.extend(story.writes(&other, 10..15));
     story.lab.power_on(&active).expect("power");
@@ -157,6 +156,10 @@ fn an_old_copy_serves_only_by_order() {
     story.volume(&other, "diverged", |volume| {
         volume["diverged"] == true && volume["differing"] != 0
     });
+    let advice = format!("run `kodo volume data discard {active}`");
+    story.waits("the advice", SOON, |_| {
+        story.kodo(&["status"]).text.contains(&advice).then_some(())
+    });
     volume(&story, &["discard", &other, "--yes"], 1, "in use");
     volume(&story, &["discard", &active, "--yes"], 0, "DIVERGED");
     story.settled();
@@ -165,8 +168,9 @@ fn an_old_copy_serves_only_by_order() {
     story.end();
 }
 
-const VOTER: &str = "[[node]]\nname = \"node3\"\nvoter = true\n[[node.nic]]\nrole = \"lan\"\n\
-    mac = \"52:54:00:00:03:01\"\naddress = [\"192.168.0.20/24\"]\n\n[[volume]]";
+const VOTER: &str = "[[node]]\nname = \"node3\"\nvoter = true\nstate_partition = \"kodo-state\"\n\
+    [[node.nic]]\nrole = \"lan\"\nmac = \"52:54:00:00:03:01\"\n\
+    address = [\"192.168.0.20/24\"]\n\n[[volume]]";
 
 /// The standby is cut off, and the active node writes alone. Then that node and the voter die.
 #[test]
@@ -301,7 +305,8 @@ pub(crate) fn shrink_disk(story: &Story, node: &str, mebibytes: u64) {
     let mut table = gptman::GPT::find_from(&mut disk).expect("a GPT");
     disk.set_len(mebibytes << 20).expect("a smaller file");
     table.header.update_from(&mut disk, table.sector_size).expect("its size");
-    table[1].ending_lba = ((mebibytes - 1) << 20) / table.sector_size - 1;
+    let last = table.iter().filter(|(_, entry)| entry.is_used()).map(|(number, _)| number).max();
+    table[last.expect("a partition")].ending_lba = ((mebibytes - 1) << 20) / table.sector_size - 1;
     table.write_into(&mut disk).expect("written");
 }
 

@@ -73,14 +73,15 @@ impl Causes {
         machine: &Machine,
     ) -> Found {
         let is_explained = if member == "data" {
-            // The kernel has its own opinion of a replica.
-            true
+            // A mount may be overdue because its machine stood still.
+            self.had(now, id, AT_ONCE, halts)
         } else if member.starts_with("web") || member == "agent" {
             self.had(now, id, UNDER_WAY, |fault| {
                 delays_stop(fault)
                     || matches!(
                         fault,
                         Fault::ServiceCrash(_)
+                            | Fault::CrashLoop(..)
                             | Fault::ServiceHang(_)
                             | Fault::NoExec(_)
                             | Fault::Operator(_, Wish::Drill)

@@ -2,7 +2,7 @@
 //!
 //! A node must serve if it has the data, reaches the clients, and belongs to a *side*: nodes that all
 //! reach each other and may decide together. Only operators' settings are read from the nodes.
-//! The exceptions are those of "While a fault lasts" in `docs/deploy/split-brain.md`.
+//! The exceptions are the rows of "While a fault lasts" in `docs/deploy/split-brain.md`.
 
 use kodo_engine::config::Timing;
 use kodo_engine::surface::MemberState;
@@ -21,17 +21,19 @@ impl World {
         let (nodes, groups) = (0..cluster.nodes, 0..cluster.group_count());
         let serves = |id: usize, group| {
             self.machines[id].speaks(group, now)
+                && !self.is_unsteady(id)
+                && (group > 0 || !self.is_blocked(id))
                 && self.machines[id].serves_clients(group, now)
                 && self.reaches(id, Wire::Host)
         };
         let mut down = groups.clone().filter(|group| !nodes.clone().any(|id| serves(id, *group)));
-        // Without a ping group, a dead switch port with carrier goes unnoticed.
+        // Row: a switch port has carrier but forwards nothing.
         let is_misled = |id: usize| {
             !cluster.pings
                 && self.wires.condition(Wire::Lan(id), true).plugged
                 && !self.reaches(id, Wire::Host)
         };
-        // A side that holds a group is not given up for another one.
+        // Row: the side with quorum runs other groups.
         let holders: Part = nodes
             .clone()
             .filter(|id| groups.clone().any(|group| self.machines[*id].holds(group)))
@@ -84,31 +86,63 @@ impl World {
         view.is_some_and(|view| !view.written_off.is_empty()) && self.is_shown_as_unsure(id)
     }
 
-    /// Whether a flood takes the pings on which the lease of a lone node rests.
+    /// Whether a machine's service keeps crashing, or its port keeps flapping.
+    fn is_unsteady(&self, id: usize) -> bool {
+        self.faults().any(|fault| {
+            matches!(*fault, Fault::CrashLoop(at, _) | Fault::Flap(Wire::Lan(at), _) if at == id)
+        })
+    }
+
+    /// Whether groups may keep going to an unsteady machine. Row: failback is automatic, the group is
+    /// a clone, or no other node can run it.
+    pub(crate) fn may_use_unsteady(&self, is_demand_met: bool) -> bool {
+        let cluster = &self.plan.cluster;
+        let is_steady_holder =
+            |id: usize, group| self.machines[id].holds(group) && !self.is_unsteady(id);
+        let has_no_other_place = |group| !(0..cluster.nodes).any(|id| is_steady_holder(id, group));
+        (0..cluster.nodes).any(|id| self.is_unsteady(id))
+            && (cluster.auto_failback
+                || cluster.agents > 0
+                || (is_demand_met && (0..cluster.group_count()).any(has_no_other_place)))
+    }
+
+    /// Whether a flood takes the pings on which the lease of a lone node rests: "Pings during a flood"
+    /// in `docs/internals/partitions.md`.
     pub(crate) fn is_lease_flooded(&self) -> bool {
+        let keepalive = self.machines[0].config.engine.timing.keepalive;
+        let takes_pings = |fault: &Fault| matches!(*fault, Fault::Flood(loss, delay) if loss > 0 || delay > keepalive);
         self.plan.cluster.policy == Policy::Ping
-            && self.faults().any(|fault| matches!(fault, Fault::Flood(..)))
+            && self.faults().any(takes_pings)
             && !self.is_side(Part(0b11))
     }
 
     fn could_serve(&self, id: usize, group: usize) -> bool {
         let (cluster, ills) = (&self.plan.cluster, self.machines[id].ills);
         let node = NodeId::from_index(id);
+        let is_served = |group: usize| {
+            (0..cluster.nodes).any(|id| self.machines[id].holds(group) && !self.is_unsteady(id))
+        };
+        // Row: a rule ties the group to another one.
         let is_bound_by_rule = |rule: &Rule| match *rule {
-            Rule::Affinity(one, other) | Rule::Apart(one, other) => [one, other].contains(&group),
-            Rule::After { then, .. } => then == group,
+            Rule::Affinity(one, other) => one == group && !self.machines[id].holds(other),
+            Rule::Apart(one, other) => {
+                [one, other].contains(&group) && self.machines[id].holds(one + other - group)
+            }
+            Rule::After { first, then, .. } => then == group && !is_served(first),
             Rule::Worth(..) => false,
         };
+        // Row: maintenance is on.
         let is_pinned = self
             .is_set(|engine| engine.maintenance() || !engine.managed(GroupId::from_index(group)));
         cluster.prefer(group).contains(&id)
             && self.reaches(id, Wire::Host)
+            && !self.is_unsteady(id)
             && !ills.no_servers
             && !ills.no_session
             && !cluster.rules.iter().any(is_bound_by_rule)
             && !self.is_set(|engine| engine.standby(node))
             && (!is_pinned || self.was_interrupted(id, group))
-            && (group > 0 || !cluster.volume || self.is_provably_current(id))
+            && (group > 0 || self.must_serve(id))
     }
 
     /// Whether any node has an operator's setting.
@@ -134,8 +168,7 @@ impl World {
             Policy::QuorumFirst => side.has(0),
             Policy::Ping => true,
             Policy::Witness => {
-                side.iter().all(|id| self.reaches(id, Wire::Witness))
-                    && self.faults().all(|fault| *fault != Fault::WitnessDark)
+                side.iter().all(|id| self.reaches(id, Wire::Witness)) && self.has_running_witness()
             }
             Policy::Fence => side.iter().all(|id| self.may_fence(id)),
         };
@@ -146,7 +179,7 @@ impl World {
                 || (votes == cluster.all_votes() && breaks_tie()))
     }
 
-    /// Nodes that an operator declared dead return only by a majority of the others.
+    /// Row: a node returns after `kodo takeover-anyway`. It needs a majority of the others.
     fn may_readmit(&self, side: Part) -> bool {
         let cluster = &self.plan.cluster;
         let is_counted = |id: &usize| {
@@ -161,7 +194,7 @@ impl World {
         counted().count() == cluster.nodes || votes(true) > votes(false)
     }
 
-    /// A machine that was paused takes a node that has rebooted meanwhile for a duplicate.
+    /// Row: a node rebooted while a virtual machine was paused, and is refused as a duplicate.
     pub(crate) fn is_refused_after_pause(&self, id: usize) -> bool {
         self.machines[id]
             .node
@@ -170,7 +203,7 @@ impl World {
             && self.plan.episodes.iter().any(|episode| matches!(episode.fault, Fault::Pause(_)))
     }
 
-    /// A node does not power a peer off that it has not met since its boot.
+    /// Rows: the peer cannot be fenced, or both nodes have booted since the cut.
     fn may_fence(&self, id: usize) -> bool {
         self.faults().all(|fault| *fault != Fault::NoFence(1 - id))
             && (!self.machines[1 - id].power || self.machines[id].has_met)
@@ -181,8 +214,7 @@ impl World {
         self.paths(from, to).next().is_some()
     }
 
-    /// Whether a node of a pair has no Ethernet path to its peer, but a serial link that is too slow
-    /// for the lease. `kodo check` names such a link.
+    /// Row: the last path is a serial link that is too slow for the lease.
     pub(crate) fn has_only_slow_path(&self, id: usize) -> bool {
         let file = &self.machines[id].config.engine;
         let Timing { lease, keepalive, .. } = file.timing;

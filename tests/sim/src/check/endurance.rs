@@ -11,7 +11,7 @@ use kodo_engine::limits;
 use crate::check::liveness::Liveness;
 use crate::clock::At;
 use crate::facts::Facts;
-use crate::plan::{Machine as Name, Plan, Policy};
+use crate::plan::{FOR_GOOD, Fault, Machine as Name, Plan, Policy};
 use crate::story::Vip;
 
 #[derive(Debug)]
@@ -32,17 +32,26 @@ impl Endurance {
         if plan.cluster.policy == Policy::Fence {
             due += limits::FENCE_AGAIN * 2;
         }
+        for episode in plan.episodes.iter().filter(|episode| episode.until == FOR_GOOD) {
+            due += match episode.fault {
+                Fault::CrashLoop(_, period) => period * u32::from(plan.cluster.migration_threshold),
+                Fault::Flap(_, period) => period * 4,
+                _ => Duration::ZERO,
+            };
+        }
         Endurance { due, span: plan.endures.unwrap_or_default(), unserved_at: plan.healed }
     }
 
-    /// Checks the cluster once. True if it has served calmly for long enough.
+    /// Checks the cluster once. True if it has served calmly for long enough. If it `may_flap`, only its
+    /// machines must stay up.
     pub(crate) fn look(
         &mut self,
         now: At,
         unserved: Option<(usize, usize)>,
+        may_flap: bool,
         facts: &Facts,
     ) -> Result<bool, String> {
-        if let Some((group, able)) = unserved {
+        if let Some((group, able)) = unserved.filter(|_| !may_flap) {
             self.unserved_at = now;
             if now > self.due {
                 return Err(format!(
@@ -52,7 +61,7 @@ impl Endurance {
                 ));
             }
         }
-        let taken = facts.tenures.last().map(|tenure| tenure.from).unwrap_or_default();
+        let taken = facts.tenures.last().filter(|_| !may_flap).map_or(At::ZERO, |it| it.from);
         let ended = facts.ends.last().map(|end| end.at).unwrap_or_default();
         if ended > self.due {
             Err("machines keep going down".to_owned())

@@ -60,6 +60,7 @@ impl Liveness {
             matches!(
                 fault,
                 Fault::ServiceCrash(_)
+                    | Fault::CrashLoop(..)
                     | Fault::ServiceHang(_)
                     | Fault::NoExec(_)
                     | Fault::HookHang(_)
@@ -87,8 +88,15 @@ impl Liveness {
             // A node that gave way several times waits longer.
             bound += limits::GIVE_WAY_FIRST * 8;
         }
-        if some(|fault| matches!(fault, Fault::WitnessDark)) {
+        if some(|fault| {
+            use Fault::{WitnessDark, WitnessSnapshot, WitnessWiped, WitnessWithoutState};
+            matches!(fault, WitnessDark | WitnessWiped | WitnessWithoutState | WitnessSnapshot)
+        }) {
             bound += plan.cluster.hold_off;
+        }
+        if plan.cluster.volume {
+            // A frozen node that has no proof resets itself, and the replicas are resynced.
+            bound += limits::RECONNECT + limits::SWITCH_SETTLES;
         }
         if plan.cluster.policy == Policy::Fence {
             // A node that is starting may be switched off once more, because it is still silent.

@@ -73,6 +73,8 @@ pub(crate) struct Checks {
     quorum: Quorum,
     /// The nodes that operators declared dead.
     declared_dead: Part,
+    /// Since when they are all back.
+    back_since: Option<At>,
     swept: At,
     exclusive: Exclusive,
     takeover: Takeover,
@@ -95,6 +97,7 @@ impl Checks {
             hearing: Hearing::new(&bounds),
             quorum: Quorum::new(plan, bounds.clone()),
             declared_dead: Part::default(),
+            back_since: None,
             swept: Duration::ZERO,
             exclusive: Exclusive::new(plan, bounds.clone()),
             takeover: Takeover::new(plan, bounds.clone()),
@@ -230,11 +233,11 @@ impl Checks {
     }
 
     /// Checks a gate that has closed by itself.
-    pub(crate) fn lease_lapsed(&mut self, now: At, id: usize, is_shared: bool, is_path_slow: bool) {
+    pub(crate) fn lease_lapsed(&mut self, now: At, id: usize, is_shared: bool, lacks_path: bool) {
         if is_shared {
             self.broken("1", now, &format!("connections pass on {} after its lease", Name(id)));
         }
-        if !is_path_slow {
+        if !lacks_path {
             self.found(now, self.causes.lease_lapsed(now, id));
         }
     }
@@ -259,6 +262,18 @@ impl Checks {
             self.declared_dead = Part(self.declared_dead.0 | silent.0);
         }
         self.liveness.obeyed(wish);
+    }
+
+    pub(crate) fn has_declared_dead(&self) -> bool {
+        self.declared_dead.0 != 0
+    }
+
+    /// Records whether the nodes that were declared dead are back. After `settled` they count again.
+    pub(crate) fn readmitted(&mut self, now: At, are_back: bool, settled: Duration) {
+        self.back_since = are_back.then(|| self.back_since.unwrap_or(now));
+        if self.back_since.is_some_and(|since| now >= since + settled) {
+            self.declared_dead = Part::default();
+        }
     }
 
     pub(crate) fn wants_epochs(&mut self, now: At, id: usize) -> bool {

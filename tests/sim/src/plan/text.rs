@@ -72,6 +72,11 @@ impl fmt::Display for Fault {
                 };
                 write!(f, "{what} passes {these} {arrow} {those}{on}")
             }
+            Fault::WitnessWiped => f.write_str("the witness is reinstalled"),
+            Fault::WitnessWithoutState => f.write_str("the witness lacks its state directory"),
+            Fault::WitnessSnapshot => f.write_str("the witness will be set back to this state"),
+            Fault::StalledVolume(at) => write!(f, "the volume's disk of {} stalls", m(at)),
+            Fault::FailedVolume(at) => write!(f, "the volume's disk of {} fails", m(at)),
             Fault::WitnessDark => f.write_str("power of the witness cut"),
             Fault::WitnessPause => f.write_str("the witness paused, its clock too"),
             Fault::WitnessStall => f.write_str("the witness stalled, its clock runs"),
@@ -94,6 +99,9 @@ impl fmt::Display for Fault {
             }
             Fault::Mishap(machine, mishap) => write!(f, "on {}: {mishap:?}", m(machine)),
             Fault::ServiceCrash(machine) => write!(f, "service on {} crashes", m(machine)),
+            Fault::CrashLoop(machine, period) => {
+                write!(f, "service on {} crashes every {period:?}", m(machine))
+            }
             Fault::ServiceHang(machine) => write!(f, "service on {} hangs", m(machine)),
             Fault::IgnoreTerm(machine) => write!(f, "service on {} ignores TERM", m(machine)),
             Fault::Unkillable(machine) => write!(f, "service on {} cannot be killed", m(machine)),

@@ -104,13 +104,6 @@ pub(super) const VOLUME_WITNESS_STALLS: Scenario = Scenario {
     judge: |plan, facts, _| {
         let stall = plan.episodes.iter().find(|episode| episode.fault != Fault::PowerCut(0));
         let Some(stall) = stall else { return served_again(plan, facts, bound(plan)) };
-        // The limit that docs/internals/partitions.md names: a stall that begins just after the vote may leave
-        // the new holder frozen without a lease. Its reset ends its right.
-        let timing = timing(plan);
-        let may_have_voted = stall.from + timing.keepalive > first_from(plan) + timing.deadtime;
-        if may_have_voted && facts.ends.iter().any(|end| end.machine == 1) {
-            return Ok(());
-        }
         served_again(plan, facts, stall.until - stall.from + bound(plan))
     },
 };

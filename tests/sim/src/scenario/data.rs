@@ -11,19 +11,21 @@ use crate::clock::At;
 use crate::facts::Facts;
 use crate::plan::{Fault, On, Part, Plan, Policy, Way, Wire, Wish};
 
-/// A pair with a witness or with power fencing, or two nodes with copies and a third one that votes.
+/// A pair with a witness or with power fencing, or two nodes with copies and others that vote.
 pub(super) fn mirrored(draft: &mut Draft) {
-    match draft.rng.below(5) {
+    match draft.rng.below(6) {
         0..3 => witness::pair(draft),
         3 => fence::pair(draft),
-        _ => with_voter(draft),
+        4 => with_voters(draft, 1),
+        _ => with_voters(draft, 3),
     }
+    draft.plan.cluster.witness_state = draft.rng.chance(600);
     with_volume(draft);
 }
 
-fn with_voter(draft: &mut Draft) {
-    draft.cluster(3, Policy::Quorum);
-    draft.plan.cluster.voters = 1;
+pub(super) fn with_voters(draft: &mut Draft, voters: usize) {
+    draft.cluster(2 + voters, Policy::Quorum);
+    draft.plan.cluster.voters = voters;
     draft.plan.patience = Some(ms(500));
 }
 
@@ -149,7 +151,7 @@ pub(super) const VOLUME_STALE_COPY: Scenario = Scenario {
 pub(super) const VOLUME_TAKEOVER_ANYWAY: Scenario = Scenario {
     name: "volume-takeover-anyway",
     make: |draft| {
-        with_voter(draft);
+        with_voters(draft, 1);
         with_volume(draft);
         let at = draft.moment();
         draft.split(at, secs(10), Part::only(1));
@@ -166,22 +168,25 @@ pub(super) const VOLUME_TAKEOVER_ANYWAY: Scenario = Scenario {
     },
 };
 
-/// An operator has declared the standby and the voter dead. They boot again, and are cut off from the
+/// An operator has declared the standby and the voters dead. They boot again, and are cut off from the
 /// primary at any moment of their return.
 pub(super) const VOLUME_DECLARED_DEAD_RETURN: Scenario = Scenario {
     name: "volume-declared-dead-return",
     make: |draft| {
-        with_voter(draft);
+        let voters = draft.rng.pick(&[1, 3]);
+        with_voters(draft, voters);
         with_volume(draft);
         let at = draft.moment();
         let back_at = at + secs(14);
         draft.fault(at, back_at - at, Fault::PowerCut(1));
-        draft.fault(at + secs(6), back_at - at - secs(6), Fault::PowerCut(2));
+        for voter in 2..2 + voters {
+            draft.fault(at + secs(6), back_at - at - secs(6), Fault::PowerCut(voter));
+        }
         draft.ask(at + secs(9), 0, Wish::TakeoverAnyway);
         let cut_at = back_at + draft.rng.time(ms(500), secs(9));
         // Without their LAN they wait before they join, while the replicas are resynced.
         draft.plan.cluster.private = true;
-        for node in [1, 2] {
+        for node in 1..2 + voters {
             draft.fault(back_at - ms(1), cut_at - back_at, Fault::Cut(Wire::Lan(node)));
         }
         draft.split(cut_at, secs(25), Part::only(0));
@@ -286,8 +291,8 @@ pub(super) const VOLUME_OLD_COPY_BOOTS: Scenario = Scenario {
     },
 };
 
-/// Both lose their power at once. One of them returns much later: it alone cannot know that its copy
-/// is the newest.
+/// Both lose their power at once. One of them returns much later: without a state partition, it
+/// cannot know that its copy is the newest.
 pub(super) const VOLUME_BOTH_DARK: Scenario = Scenario {
     name: "volume-both-dark",
     make: |draft| {

@@ -74,6 +74,7 @@ pub fn calm(seed: u64) -> Plan {
             hold_off: secs(3),
             disks: false,
             volume: false,
+            witness_state: false,
             witness_ppm: 0,
             udp: false,
             inside: false,

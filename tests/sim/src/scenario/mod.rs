@@ -17,6 +17,7 @@ mod operators;
 mod parts;
 mod policy;
 mod random;
+mod record;
 mod reload;
 mod roles;
 mod routed;
@@ -190,6 +191,18 @@ static ALL: &[Scenario] = &[
     availability::VOLUME_DEAF_HOLDER,
     availability::VOLUME_WITNESS_STALLS,
     availability::VOLUME_LATE_WITNESS_LOSS,
+    record::VOLUME_ARBITER_DOWN,
+    record::VOLUME_ONE_RETURNS,
+    record::VOLUME_DISKS_STALL,
+    record::VOLUME_SWITCH_REBOOTS,
+    record::VOLUME_BMC_DOWN,
+    record::RECORD_UNSYNCED,
+    record::RECORD_LOST,
+    record::RECORD_FROZEN_OVERTAKEN,
+    record::RECORD_RETURNS,
+    record::RECORD_AFTER_VOUCH,
+    record::RECORD_FROM_SNAPSHOT,
+    record::RECORD_AFTER_DISK_FAILURE,
     networks::UDP_PATH,
     networks::TWO_LANS,
     networks::MANY_GROUPS,

@@ -29,7 +29,7 @@ struct Room {
 impl Room {
     fn new() -> Room {
         let mut room = Room {
-            server: Server::new(Vec::new(), HOLD_OFF, Now::ZERO, &mut || Ok(0)).unwrap(),
+            server: Server::new(Vec::new(), None, HOLD_OFF, Now::ZERO, &mut || Ok(0)).unwrap(),
             now: Now::ZERO,
             lives: 0,
         };
@@ -51,7 +51,7 @@ impl Room {
             self.lives += 1;
             Ok(self.lives)
         };
-        self.server = Server::new(clusters, HOLD_OFF, self.now, &mut next).unwrap();
+        self.server = Server::new(clusters, None, HOLD_OFF, self.now, &mut next).unwrap();
     }
 
     fn pass(&mut self, millis: u64) {

@@ -202,8 +202,8 @@ fn fence(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>) {
         .because(
             "\"fence\" prevents split brain: a node takes over a group only after the other \
              machine is confirmed off. It does not guarantee service: if a machine loses power \
-             together with its BMC, there is no failover until an operator runs `kodo \
-             takeover-anyway`",
+             together with its BMC, its groups do not fail over, and the other node's writes to \
+             mirrored volumes pause. One command ends both: `kodo takeover-anyway`",
         )
         .help("give the BMCs a power feed and a switch that do not fail with the nodes");
 }

@@ -60,6 +60,10 @@ const STARTS: RangeInclusive<Duration> = Duration::from_secs(20)..=Duration::fro
 /// kernel takes the unmount for a hung task.
 const STOP: Duration = Duration::from_secs(20);
 const STOPS: RangeInclusive<Duration> = Duration::from_secs(15)..=Duration::from_secs(60);
+/// The default `disk_timeout` outlasts a SAN's path failover: Linux gives an iSCSI path two minutes.
+/// DRBD allows ten.
+const DISK: Duration = Duration::from_secs(180);
+const DISKS: RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_secs(600);
 
 /// A partition that is [mirrored between two nodes](../configure/volumes.md). A group may have one volume,
 /// which must come before the services in `members`. Unless the volume is `shared`, exactly two nodes may
@@ -103,12 +107,19 @@ pub(crate) struct Table {
     ///
     /// Default: `"20s"`
     stop_timeout: Option<Text<Duration>>,
+    /// How long a replica's disk may stall before it counts as failed, from `"10s"` to `"10m"`. Writes
+    /// wait meanwhile. The default outlasts a SAN's path failover; with local disks, a shorter time
+    /// gives an earlier failover.
+    ///
+    /// Default: `"3m"`
+    disk_timeout: Option<Text<Duration>>,
 }
 
 /// For hashes. That of a mirrored volume is released; no partition has an empty name.
 impl Serialize for Volume {
     fn serialize<S: serde::Serializer>(&self, to: S) -> Result<S::Ok, S::Error> {
-        let Self { name, mount, store, timeouts, durable: _, lan_fallback: _ } = self;
+        let Self { name, mount, store, timeouts, durable: _, lan_fallback: _, disk_timeout: _ } =
+            self;
         match store {
             _ if *timeouts != [START, STOP] => (name, "", "", store, mount, timeouts).serialize(to),
             Store::Mirrored(partition, compare) => (name, partition, mount, compare).serialize(to),
@@ -180,6 +191,12 @@ pub(crate) fn read(
                 .see(shared, "the volume is on one disk")
                 .help("remove `compare`");
         }
+        if let Some((shared, timeout)) = shared.as_ref().zip(table.disk_timeout.as_ref()) {
+            sink.error(timeout, "`disk_timeout` is for the disks of a mirrored volume")
+                .see(shared, "the volume is on one disk")
+                .help("remove `disk_timeout`");
+        }
+        let disk_timeout = timeout(sink, table.disk_timeout, "disk_timeout", &DISKS);
         let compare = match table.compare {
             Some(text) => take(sink, text).map(Spanned::into_inner),
             None => Some(Compare::Days(COMPARE)),
@@ -210,6 +227,7 @@ pub(crate) fn read(
         let durable = durable(sink, table.durable, &mount);
         let volume = enter(sink, all, name, mount, store, timeouts);
         (volume.durable, volume.lan_fallback) = (durable, table.lan_fallback.unwrap_or(true));
+        volume.disk_timeout = disk_timeout.unwrap_or(DISK);
     }
     sync::read(sink, synced, all);
 }
@@ -276,6 +294,7 @@ fn enter<'a>(
         timeouts,
         durable: Vec::new(),
         lan_fallback: true,
+        disk_timeout: DISK,
     });
     &mut all.volumes[position]
 }
@@ -365,8 +384,9 @@ impl Named for InFile<'_> {
     }
 
     fn rows(&self, _: Option<&Self>) -> Vec<Row> {
-        let Volume { name: _, mount, durable, lan_fallback, store, timeouts: [start, stop] } =
+        let Volume { name: _, mount, durable, lan_fallback, disk_timeout, store, timeouts } =
             self.volume;
+        let [start, stop] = timeouts;
         let partition = self.volume.partition();
         let (compare, size) = match store {
             Store::Mirrored(_, compare) => (*compare, None),
@@ -392,6 +412,7 @@ impl Named for InFile<'_> {
             ("compare", images, compare.map_or("never".to_owned(), |days| days.to_string())),
             ("start_timeout", images, Show(*start).to_string()),
             ("stop_timeout", images, Show(*stop).to_string()),
+            ("disk_timeout", images, Show(*disk_timeout).to_string()),
             ("nodes", images, each(nodes)),
             ("port", images, port.to_string()),
         ]

@@ -30,6 +30,7 @@ pub(super) fn failures(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
     } else {
         silent(page, cluster, bounds);
         moved(page, cluster, bounds);
+        volumes(page, cluster);
         routed::failures(page, cluster, bounds);
         explain_unreachable_servers(page, cluster);
     }
@@ -293,6 +294,41 @@ fn crash(page: &mut Page, cluster: &Cluster, service: &Service) {
     );
 }
 
+/// Explains the failures that concern only groups with a volume.
+fn volumes(page: &mut Page, cluster: &Cluster) {
+    if !cluster.volumes.is_empty() {
+        page.case(
+            "A node with a volume in use loses its LAN carrier",
+            &format!("{} + stop + S", ms(kodo_engine::limits::SWITCH_SETTLES)),
+            "The group stays if the other nodes lose their carrier in this time, as when a switch \
+             reboots.",
+        );
+    }
+    for volume in cluster.volumes.iter().filter(|volume| volume.is_mirrored()) {
+        page.case(
+            &format!("The active node's disk of {} stalls", volume.name),
+            &format!("the stall, up to {} + S", ms(volume.disk_timeout)),
+            "Writes wait and nothing is restarted. After disk_timeout the group fails over.",
+        );
+    }
+}
+
+/// What a mirrored volume needs, if one of its nodes boots without the other.
+fn lonely_volume(cluster: &Cluster) -> &'static str {
+    let has_witness = cluster.split_brain == SplitBrain::Witness;
+    if !cluster.volumes.iter().any(crate::cluster::Volume::is_mirrored) {
+        ""
+    } else if cluster.nodes.len() + usize::from(has_witness) != 3 {
+        " A mirrored volume waits for its other node, unless it ran degraded on this one."
+    } else if has_witness {
+        " A mirrored volume starts if its replica was current, the node has a state partition, and \
+         the witness a state directory."
+    } else {
+        " A mirrored volume starts if its replica was current, and both nodes that boot have a \
+         state partition."
+    }
+}
+
 /// Explains a boot at which another node is missing.
 fn lonely(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
     let timing = &cluster.timing;
@@ -331,7 +367,7 @@ fn lonely(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
             "linkwait and initdead, from the end of the kernel's boot.",
         ),
     };
-    page.case(what, &wait, &format!("{why} {end}"));
+    page.case(what, &wait, &format!("{why} {end}{}", lonely_volume(cluster)));
 }
 
 /// Explains a split: live nodes do not hear each other.

@@ -805,7 +805,7 @@ impl World {
     /// Starts or restarts the witness. It has forgotten everything.
     pub(crate) fn start_witness(&mut self, hold_off: Duration) {
         self.boots += 1;
-        self.witness = Some(Granter::new(self.boots, hold_off, self.now));
+        self.witness = Some(Granter::new(self.boots, hold_off, self.now, None));
     }
 
     fn question(&mut self, n: usize, bytes: &[u8], incarnation: BootId) {

@@ -31,6 +31,10 @@ pub(super) struct Metadata {
     pub(super) consistent: bool,
     /// Bytes of the volume when the replicas last agreed on that.
     pub(super) size: u64,
+    /// It has begun a generation of its own since the replicas were last in sync.
+    pub(super) is_ahead: bool,
+    /// Half of the bits of their last common generation.
+    pub(super) data_id: u32,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -45,6 +49,8 @@ impl Metadata {
     fn parse(page: &Page) -> Option<Metadata> {
         let word = |at: usize| Some(u32::from_be_bytes(*page.0.get(at..)?.first_chunk()?));
         let generation = u64::from_be_bytes(*page.0.get(8..)?.first_chunk()?);
+        // The generation against which the bitmap marks blocks.
+        let common = u64::from_be_bytes(*page.0.get(16..)?.first_chunk()?);
         let flags = word(56)?;
         // The lowest bit of a generation only says that the copy is a primary.
         let new = generation & !1 == NEW;
@@ -53,6 +59,8 @@ impl Metadata {
             new,
             consistent: flags & CONSISTENT != 0,
             size: u64::from_be_bytes(*page.0.first_chunk()?).saturating_mul(512),
+            is_ahead: common != 0,
+            data_id: word(if common == 0 { 8 } else { 16 })?,
         })
     }
 }
@@ -128,7 +136,9 @@ pub(super) mod tests {
             image.disk.write(page, &Page::new()).unwrap();
         }
         add_metadata(&image, ALONE);
-        let metadata = Metadata { alone: true, new: false, consistent: true, size: 8 << 20 };
+        let (size, data_id) = (8 << 20, 0x44d8_6f2b);
+        let metadata =
+            Metadata { alone: true, new: false, consistent: true, size, is_ahead: false, data_id };
         assert_eq!(found(), Content::Copy(metadata));
     }
 }

@@ -176,8 +176,15 @@ impl Worker {
         if let Order::Mount(..) | Order::Unmount(_) = order {
             self.wanted.store(matches!(order, Order::Mount(..)), Ordering::Relaxed);
         }
-        if let (Order::Unmount(_), Some(mirror)) = (order, &self.mirror) {
-            mirror.interrupt();
+        match (order, &self.mirror) {
+            (Order::Unmount(_), Some(mirror)) => mirror.interrupt(),
+            // The volume's thread may wait for the answer that this order gives.
+            (Order::Operator(token, VolumeAction::Vouch), Some(mirror))
+                if mirror.vouch_while_asking(token) =>
+            {
+                return true;
+            }
+            _ => {}
         }
         self.orders.send(order).is_ok()
     }
@@ -252,6 +259,6 @@ impl Volume {
     /// Reports whether a volume without a partner can be used here.
     fn usable(&self, yes: bool) {
         let state = if yes { CopyState::Alone } else { CopyState::Unusable };
-        self.node.say(&FromVolume::Copy(self.id, CopyStatus { state, asks: false }, 0));
+        self.node.say(&FromVolume::Copy(self.id, CopyStatus { state, ..CopyStatus::default() }, 0));
     }
 }

@@ -28,6 +28,9 @@ fn size(draft: &mut Draft) {
     draft.cluster(nodes, policy);
     let (file, rng) = (&mut draft.plan.cluster, &mut draft.rng);
     file.voters = usize::from(nodes > 2 && policy != Accept && rng.chance(600));
+    if nodes > 3 && rng.chance(300) {
+        file.voters = nodes - 2;
+    }
     file.private = rng.chance(500);
     file.baud = rng.chance(150).then_some(115_200);
 }
@@ -36,7 +39,8 @@ fn times(draft: &mut Draft) {
     let (file, rng) = (&mut draft.plan.cluster, &mut draft.rng);
     let (profile, deadtime) = match rng.below(20) {
         0 => ("fast", ms(200)),
-        1..4 => ("lab", secs(2)),
+        1..3 => ("lab", secs(2)),
+        3 => ("patient", ms(1500)),
         4..9 => ("prompt", ms(215)),
         9..13 => ("default", ms(500)),
         _ => {
@@ -72,6 +76,9 @@ fn groups(draft: &mut Draft) {
     if count > 1 && rng.chance(300) {
         file.rules = policy::any(rng, runners);
         file.rules.extend((count > 2).then_some(Rule::After { first: 1, then: 2, must: true }));
+    } else if count > 1 && rng.chance(300) {
+        // A web group that needs its database.
+        file.rules = vec![Rule::After { first: 0, then: 1, must: true }];
     }
 }
 
@@ -86,6 +93,7 @@ fn features(draft: &mut Draft) {
     file.quarantine = rng.chance(50).then_some((2, secs(60)));
     if file.policy.excludes() && runners == 2 && rng.chance(450) {
         (file.groups[0].promotable, file.servers) = (false, None);
+        (file.disks, file.witness_state) = (rng.chance(700), rng.chance(700));
         data::with_volume(draft);
     } else if file.policy.excludes() && !file.balancer && rng.chance(100) {
         file.router =

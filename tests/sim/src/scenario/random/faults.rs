@@ -39,6 +39,9 @@ pub(super) fn kinds(cluster: &ClusterPlan) -> Vec<Kind> {
         (only(cluster.policy == Policy::Fence, 1), |draft| Fault::NoFence(node(draft))),
         (only(cluster.volume, 3), |_| data::unreplicated()),
         (only(cluster.volume, 4), |draft| Fault::Operator(node(draft), Wish::TakeoverAnyway)),
+        (only(cluster.volume, 3), |draft| Fault::StalledVolume(draft.rng.index(2))),
+        (only(cluster.volume, 2), |draft| Fault::FailedVolume(draft.rng.index(2))),
+        (only(cluster.volume, 4), arbiter_off),
         (only(cluster.disks, 1), |draft| Fault::HungDisk(node(draft))),
         (only(cluster.servers.is_some(), 3), |draft| Fault::NoServers(node(draft))),
         (only(cluster.router.is_some(), 6), speaker),
@@ -49,7 +52,7 @@ pub(super) fn kinds(cluster: &ClusterPlan) -> Vec<Kind> {
     weighted.into_iter().flat_map(|(weight, kind)| core::iter::repeat_n(kind, weight)).collect()
 }
 
-/// Whether a fault may stay for good. The others change all the time, or make a node try again for ever.
+/// Whether a fault may stay for good beside others. See also [`recurring`].
 pub(super) fn may_last(fault: &Fault) -> bool {
     matches!(
         fault,
@@ -60,11 +63,27 @@ pub(super) fn may_last(fault: &Fault) -> bool {
             | Fault::WitnessDark
             | Fault::PowerCut(_)
             | Fault::HungDisk(_)
+            | Fault::FailedVolume(_)
             | Fault::NoFence(_)
             | Fault::NoServers(_)
             | Fault::NoSession(_)
             | Fault::Flood(..)
     )
+}
+
+/// A fault of one node that comes back for ever.
+pub(super) fn recurring(draft: &mut Draft, deadtime: Duration) -> (Fault, Duration) {
+    let id = draft.rng.index(draft.plan.cluster.runners());
+    let period = deadtime * 2 + draft.rng.time(ms(0), secs(8));
+    let cluster = &draft.plan.cluster;
+    // Row: the only link between the nodes flaps.
+    let needs_link = cluster.volume || matches!(cluster.policy, Policy::Fence | Policy::Accept);
+    if (cluster.private || !needs_link) && draft.rng.chance(500) {
+        return (Fault::Flap(Wire::Lan(id), period), period);
+    }
+    // Crashes that are further apart than `failure_timeout` are restarted in place.
+    let period = period.min(cluster.failure_timeout / 2);
+    (Fault::CrashLoop(id, period), period)
 }
 
 /// Whether a fault shows only when something is started or stopped. It must last for that.
@@ -181,9 +200,30 @@ fn witness(draft: &mut Draft) -> Fault {
         Fault::Mute(Wire::Witness, Way::Out),
         Fault::WitnessDark,
         Fault::WitnessDark,
+        Fault::WitnessWiped,
+        Fault::WitnessWithoutState,
         Fault::WitnessPause,
         Fault::WitnessStall,
     ])
+}
+
+/// The witness or the last node loses its power.
+fn arbiter_off(draft: &mut Draft) -> Fault {
+    let cluster = &draft.plan.cluster;
+    if cluster.policy == Policy::Witness {
+        Fault::WitnessDark
+    } else {
+        Fault::PowerCut(cluster.nodes - 1)
+    }
+}
+
+/// The fault that one cause gives the other replica's node at the same time: a power feed or a SAN.
+pub(super) fn common_cause(cluster: &ClusterPlan, fault: Fault) -> Option<Fault> {
+    match fault {
+        Fault::PowerCut(id @ 0..2) if cluster.volume => Some(Fault::PowerCut(1 - id)),
+        Fault::StalledVolume(id) => Some(Fault::StalledVolume(1 - id)),
+        _ => None,
+    }
 }
 
 fn has_carrier(wire: Wire) -> bool {

@@ -30,12 +30,17 @@ pub(super) const RANDOM: Scenario = Scenario {
         let mut at = if draft.rng.chance(100) {
             ms(300)
         } else {
-            booted + secs(draft.plan.cluster.volume.into())
+            booted + secs(if draft.plan.cluster.volume { 4 } else { 0 })
         };
         let mut orders = Vec::new();
         for _ in 0..draft.rng.range(1, 7) {
             at += span(&mut draft.rng, &timing);
             let fault = draft.rng.pick(&kinds)(draft);
+            let twin = faults::common_cause(&draft.plan.cluster, fault);
+            if let Some(twin) = twin.filter(|_| draft.rng.chance(300)) {
+                let lasts = length(draft, &timing, twin);
+                draft.fault(at, lasts, twin);
+            }
             match fault {
                 Fault::Operator(by, Wish::Adopt(file)) => {
                     at = super::reload::reload(draft, at, file, by);
@@ -51,8 +56,7 @@ pub(super) const RANDOM: Scenario = Scenario {
                     draft.fault(at, FOR_GOOD - at, fault);
                 }
                 _ => {
-                    let latent = if faults::is_latent(&fault) { secs(4) } else { ms(0) };
-                    let lasts = span(&mut draft.rng, &timing) + draft.rng.time(ms(0), latent);
+                    let lasts = length(draft, &timing, fault);
                     draft.fault(at, lasts, fault);
                 }
             }
@@ -61,6 +65,13 @@ pub(super) const RANDOM: Scenario = Scenario {
             at += span(&mut draft.rng, &timing);
             let fault = faults::last_blow(draft);
             draft.fault(at, FOR_GOOD - at, fault);
+        }
+        let mut recurs = None;
+        if lasting == 0 && draft.plan.wires.is_empty() && draft.rng.chance(250) {
+            at += span(&mut draft.rng, &timing);
+            let (fault, period) = faults::recurring(draft, timing.deadtime);
+            draft.fault(at, FOR_GOOD - at, fault);
+            recurs = Some(period * 4);
         }
         // Operators come back while the faults last.
         if draft.rng.chance(500) {
@@ -72,7 +83,7 @@ pub(super) const RANDOM: Scenario = Scenario {
             }
         }
         draft.plan.healed = booted;
-        draft.plan.endures = (lasting > 0).then(|| longest_cycle(draft, &timing));
+        draft.plan.endures = (lasting > 0).then(|| longest_cycle(draft, &timing)).or(recurs);
         draft.plan.calm = timing.deadtime * 2;
         draft.plan.patience = Some(ms(500));
     },
@@ -82,6 +93,16 @@ pub(super) const RANDOM: Scenario = Scenario {
 /// A fault of any kind that suits the cluster.
 pub(super) fn any_fault(draft: &mut Draft) -> Fault {
     draft.rng.pick(&faults::kinds(&draft.plan.cluster))(draft)
+}
+
+/// The length of a fault that passes.
+fn length(draft: &mut Draft, timing: &Timing, fault: Fault) -> Duration {
+    let more = match fault {
+        Fault::StalledVolume(_) if draft.rng.chance(300) => secs(60),
+        _ if faults::is_latent(&fault) => secs(4),
+        _ => ms(0),
+    };
+    span(&mut draft.rng, timing) + draft.rng.time(ms(0), more)
 }
 
 /// The length of a fault, or the time between two. Many are near the lease, some beyond all bounds.

@@ -74,9 +74,16 @@ impl Mirror {
         let state = self.state();
         let (copy, primary) = (state.copy, state.replica.is_primary());
         drop(state);
-        if copy == CopyState::Unusable
-            || examine(partition).ok().is_none_or(|verdict| verdict == Verdict::Sound)
-        {
+        if copy == CopyState::Unusable {
+            return;
+        }
+        // No event announces that a new generation has reached the disk.
+        if let Ok(Some(found)) = metadata(partition) {
+            let mut state = self.state();
+            state.metadata = Some(found);
+            self.publish(&mut state);
+        }
+        if examine(partition).ok().is_none_or(|verdict| verdict == Verdict::Sound) {
             return;
         }
         if !primary {
@@ -147,7 +154,14 @@ mod tests {
     #[ignore = "needs e2fsprogs and xfsprogs"]
     fn disk_with_larger_sectors_than_the_file_system_is_refused() {
         let Some(image) = Image::formatted(FileSystem::Xfs) else { return };
-        let metadata = Metadata { alone: false, new: false, consistent: true, size: 400 << 20 };
+        let metadata = Metadata {
+            alone: false,
+            new: false,
+            consistent: true,
+            size: 400 << 20,
+            is_ahead: false,
+            data_id: 1,
+        };
         let on_4kn =
             || verdict(metadata, format::examine(&image.disk, metadata.size).unwrap(), 4096);
         assert_eq!(on_4kn(), Verdict::Sound);

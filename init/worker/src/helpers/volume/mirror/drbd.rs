@@ -4,6 +4,7 @@
 
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
+use std::time::Duration;
 
 use kodo_node::io::VolumeId;
 use kodo_processes::volume::MirrorSetup;
@@ -15,9 +16,6 @@ use crate::helpers::volume::tools::{METADATA, SETUP, run};
 const RESYNC: [&str; 2] = ["--c-min-rate=20M", "--c-max-rate=4G"];
 /// Bytes of a resync that are on their way at a time.
 const FILL: &str = "--c-fill-target=4M";
-/// Tenths of a second after which a disk that does not answer has failed. A late read may still
-/// write to memory, but only a primary reads for services, and its node resets itself then.
-const HANGS: &str = "--disk-timeout=200";
 
 const CONNECTION: [&str; 8] = [
     "--protocol=C",
@@ -49,11 +47,14 @@ pub(super) struct Drbd {
     pub(super) name: String,
     /// The number of its device.
     minor: String,
+    /// A disk that does not answer for this long has failed. A late read may still write to memory,
+    /// but only a primary reads for services, and its node resets itself then.
+    disk_timeout: Duration,
 }
 
 impl Drbd {
-    pub(super) fn of(id: VolumeId) -> Drbd {
-        Drbd { name: format!("volume{}", id.0), minor: id.0.to_string() }
+    pub(super) fn of(id: VolumeId, disk_timeout: Duration) -> Drbd {
+        Drbd { name: format!("volume{}", id.0), minor: id.0.to_string(), disk_timeout }
     }
 
     /// The device with the mirrored data.
@@ -66,12 +67,11 @@ impl Drbd {
         self.metadata(partition, &["create-md"])
     }
 
-    /// Takes a partition with metadata into use.
-    pub(super) fn attach(&self, partition: &Path) -> Result<(), String> {
+    /// Creates the device, without a disk.
+    pub(super) fn add(&self) -> Result<(), String> {
         // Without any current data, requests wait instead of failing: the disk may be attached again.
         run(SETUP, &["new-resource", &self.name, "--on-no-data-accessible=suspend-io"])?;
-        run(SETUP, &["new-minor", &self.name, &self.minor, "0"])?;
-        self.attach_disk(partition)
+        run(SETUP, &["new-minor", &self.name, &self.minor, "0"])
     }
 
     /// Gives the device its partition, also after the kernel has detached that.
@@ -82,7 +82,8 @@ impl Drbd {
         // With this fencing the kernel freezes the writes of a copy that lost the other one, and
         // asks before it goes on.
         let fencing = "--fencing=resource-and-stonith";
-        let options = [fencing, "--on-io-error=detach", HANGS, FILL, RESYNC[0], RESYNC[1]];
+        let tenths = format!("--disk-timeout={}", self.disk_timeout.as_millis() / 100);
+        let options = [fencing, "--on-io-error=detach", &tenths, FILL, RESYNC[0], RESYNC[1]];
         let arguments = [&["attach", &self.minor, disk, disk, "internal"], &options[..]].concat();
         run(SETUP, &arguments)
     }

@@ -3,7 +3,7 @@
 //!
 //! [`watch`] follows the kernel's events and reports the state of the copy. [`question`] takes the
 //! kernel's questions, which wait for the engine's answer. [`operator`] carries out operators' orders.
-//! [`damage`] examines the replica's data.
+//! [`damage`] examines the replica's data. [`stall`] notices a disk that does not answer.
 
 mod damage;
 mod drbd;
@@ -11,6 +11,7 @@ mod operator;
 pub(super) mod question;
 mod refusal;
 mod replica;
+mod stall;
 mod status;
 mod watch;
 
@@ -30,7 +31,8 @@ use self::damage::Verdict;
 use self::drbd::Drbd;
 use self::question::Question;
 use self::replica::Replica;
-use super::disk::{Content, content};
+use self::stall::Requests;
+use super::disk::{Content, Metadata, content, metadata};
 use super::partition::{self, APPEARS};
 use super::usage::Monitor;
 use super::{FAILED, Order, Outcome, Volume, file_system, format};
@@ -40,6 +42,9 @@ const HANDED_OVER: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(50);
 /// Interval at which the replica is examined, and the file system measured.
 const PATROL: Duration = Duration::from_secs(3);
+/// The time until a failed disk is first attached again. It doubles up to the second one, because
+/// each failure pauses the other node's writes.
+const REATTACH: [Duration; 2] = [Duration::from_secs(10), Duration::from_secs(3600)];
 const DAY: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The partition of a volume.
@@ -62,13 +67,18 @@ pub(super) struct Mirror {
 
 #[derive(Default)]
 struct State {
+    /// The device that DRBD has, or had last.
+    partition: PathBuf,
     replica: Replica,
     copy: CopyState,
+    /// What the disk said when it was last read.
+    metadata: Option<Metadata>,
+    /// Since when the regular examination has been reading.
+    reads_since: Option<Duration>,
+    is_stalled: bool,
     /// Questions of the kernel that wait for an answer, and the number of the newest one.
     questions: Vec<Question>,
     number: u32,
-    /// The disk said that the other replica is outdated, when it was last read.
-    was_alone: bool,
     /// The disk was detached by a read of the resync, and the events of its return have not arrived.
     reattaches: bool,
     /// The last question was answered with "go alone".
@@ -114,7 +124,7 @@ impl Mirror {
         let facts = VolumeFacts { apart_since: Some(Duration::ZERO), ..VolumeFacts::default() };
         let state = Mutex::new(State { facts, ..State::default() });
         Arc::new(Mirror {
-            drbd: Drbd::of(volume.id),
+            drbd: Drbd::of(volume.id, setup.disk_timeout),
             volume,
             setup,
             state,
@@ -152,6 +162,8 @@ impl Mirror {
             Partition::Refused | Partition::Used(_) => next(),
         };
         let (mut mounted, mut monitor) = (false, Monitor::default());
+        // When a failed disk may be attached again, and the pause before the attempt after that.
+        let (mut retry_at, mut pause) = (Duration::ZERO, REATTACH[0]);
         loop {
             let usage = mounted.then(|| monitor.measure(&self.volume, &self.drbd.device()));
             self.state().facts.usage = usage.flatten();
@@ -180,9 +192,23 @@ impl Mirror {
                     due = next();
                     self.due(&partition);
                 }
-                Err(RecvTimeoutError::Timeout) => {
+                Err(RecvTimeoutError::Timeout) if !self.has_lost_disk() => {
                     if let Partition::Used(path) = &partition {
+                        self.state().reads_since = Some(clock::boottime());
                         self.patrol(path);
+                        self.state().reads_since = None;
+                    }
+                    if clock::boottime() >= retry_at + DAY {
+                        pause = REATTACH[0];
+                    }
+                }
+                Err(RecvTimeoutError::Timeout) => {
+                    if clock::boottime() >= retry_at
+                        && let Some(path) = self.returned_disk()
+                    {
+                        (retry_at, pause) = (clock::boottime() + pause, REATTACH[1].min(pause * 2));
+                        self.attach_again(&path);
+                        partition = Partition::Used(path);
                     }
                 }
                 Err(RecvTimeoutError::Disconnected) => return,
@@ -229,16 +255,39 @@ impl Mirror {
             }
         };
         let path = partition.path();
-        if let Err(why) = self.attach(&path) {
+        if let Err(why) = self.drbd.add().and_then(|()| self.attach(&path)) {
             self.volume.alert(&format!("{} is not used: {why}", partition.device));
             return Partition::Refused;
         }
-        let (own, watched) = (Arc::clone(self), path.clone());
-        std::thread::spawn(move || own.watch(&watched));
+        for watch in [Mirror::watch, Mirror::watch_stalls] {
+            let own = Arc::clone(self);
+            std::thread::spawn(move || watch(&own));
+        }
         Partition::Used(path)
     }
 
+    /// Whether DRBD has detached the disk of a standby, and the connection has ended since.
+    fn has_lost_disk(&self) -> bool {
+        let State { replica, reattaches, .. } = &*self.state();
+        replica.is_diskless() && replica.has_given_up() && !replica.is_primary() && !reattaches
+    }
+
+    /// The partition, if it can be read again. No write from before its failure may be on its way,
+    /// because that could land after the resync.
+    fn returned_disk(&self) -> Option<PathBuf> {
+        let path = partition::named(&self.setup.partition.name).ok()??.path();
+        (Requests::of(&path).in_flight == 0 && metadata(&path).is_ok()).then_some(path)
+    }
+
+    fn attach_again(&self, partition: &Path) {
+        match self.attach(partition) {
+            Ok(()) => self.volume.log(Class::WARN, "the disk answers, and is attached again"),
+            Err(why) => self.volume.alert(&format!("its disk cannot be attached again: {why}")),
+        }
+    }
+
     fn attach(&self, partition: &Path) -> Outcome {
+        partition.clone_into(&mut self.state().partition);
         let failed = |error| format!("I/O error: {error}");
         let disk = Disk::open(partition).map_err(failed)?;
         match content(&disk).map_err(failed)? {
@@ -262,7 +311,7 @@ impl Mirror {
             self.refuse(problem);
             return Err("nothing was written to it".to_owned());
         }
-        self.drbd.attach(partition)?;
+        self.drbd.attach_disk(partition)?;
         if verdict == Verdict::Rebuild {
             self.rebuild()?;
         }
@@ -355,7 +404,13 @@ impl Mirror {
         let is_outdated =
             state.copy == CopyState::Synced && !status::read(self.volume.id.0).connected;
         let copy = if is_outdated { CopyState::Unsure } else { state.copy };
-        let status = CopyStatus { state: copy, asks: !state.questions.is_empty() };
+        let status = CopyStatus {
+            state: copy,
+            asks: !state.questions.is_empty(),
+            is_stalled: state.is_stalled,
+            is_ahead: state.metadata.is_some_and(|found| found.is_ahead),
+            data_id: state.metadata.map_or(0, |found| found.data_id),
+        };
         let news = Some((status, state.number));
         if state.told != news {
             state.told = news;

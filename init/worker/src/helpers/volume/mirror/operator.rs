@@ -21,6 +21,18 @@ impl Mirror {
         }
     }
 
+    /// Carries `vouch` out as the answer to the kernel's question. False if it has none.
+    pub(in crate::helpers::volume) fn vouch_while_asking(&self, token: Token) -> bool {
+        let state = self.state();
+        let question = (state.copy == CopyState::Unsure && !state.questions.is_empty())
+            .then_some(state.number);
+        drop(state);
+        question.is_some_and(|number| {
+            self.go_alone(number);
+            self.volume.obeyed(token, Ok(()))
+        })
+    }
+
     fn begin(&self, action: VolumeAction, in_use: bool) -> Outcome {
         let state = self.state();
         let copy = state.copy;

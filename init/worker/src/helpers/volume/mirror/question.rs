@@ -3,8 +3,6 @@
 //! When a copy has lost the other one, the kernel runs this program with the command `fence-peer`,
 //! and reads the answer from its exit status. The program passes the question to the helper and
 //! waits. It is also run to tell that the copies have diverged.
-//!
-//! The two exit codes are the only safe ones. Others let a copy go on that may be old.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -20,9 +18,9 @@ use super::Mirror;
 pub(crate) const KERNEL: &str = kodo_settings::image::WORKER;
 const SOCKET: &str = "/run/volume-questions";
 
-/// "The peer is unreachable": the kernel marks the other copy as outdated and goes on, but only
-/// with a copy that it knows to be up to date.
-const GO_ALONE: u8 = 5;
+/// "The peer is outdated": the kernel notes that and goes on, even with a replica that has not been
+/// connected since the boot. See `conn_try_outdate_peer` in `drivers/block/drbd/drbd_nl.c`.
+const GO_ALONE: u8 = 4;
 /// "The helper is broken": the kernel changes nothing.
 const STAY: u8 = 1;
 

@@ -30,6 +30,7 @@ const CONNECTED: [&str; 10] = [
 pub(super) struct Status {
     pub(super) connected: bool,
     pub(super) peer_is_primary: bool,
+    pub(super) is_diskless: bool,
     pub(super) resync: Option<Resync>,
     pub(super) comparison: Option<Resync>,
     /// Bytes that are known to differ from the other copy.
@@ -61,6 +62,7 @@ fn parse(text: &str, minor: u8) -> Status {
     Status {
         connected: CONNECTED.contains(&state),
         peer_is_primary: roles.ends_with("/Primary"),
+        is_diskless: [" ds:Failed/", " ds:Diskless/"].iter().any(|disk| rest.contains(disk)),
         resync: progress("sync'ed:"),
         comparison: progress("verified:"),
         differing: after("oos:")

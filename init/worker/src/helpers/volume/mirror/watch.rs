@@ -28,16 +28,16 @@ const STEP: u8 = 10;
 
 impl Mirror {
     /// Follows the kernel's events for ever.
-    pub(super) fn watch(&self, partition: &Path) {
+    pub(super) fn watch(&self) {
         loop {
-            if let Err(error) = self.follow(partition) {
+            if let Err(error) = self.follow() {
                 self.volume.alert(&format!("the kernel's events cannot be read: {error}"));
             }
             clock::sleep(AGAIN);
         }
     }
 
-    fn follow(&self, partition: &Path) -> kodo_sys::Result<()> {
+    fn follow(&self) -> kodo_sys::Result<()> {
         let (mut child, mut output) = follow(SETUP, &["events2", &self.drbd.name])?;
         let poller = Poller::new()?;
         poller.add(&output, 0, Interest::Read)?;
@@ -80,7 +80,8 @@ impl Mirror {
                     self.volume.alert(&format!("it cannot be connected: {why}"));
                 }
             }
-            wait = self.judge(partition);
+            let partition = self.state().partition.clone();
+            wait = self.judge(&partition);
         }
     }
 
@@ -92,8 +93,8 @@ impl Mirror {
         let found = if diskless { None } else { metadata(partition).ok().flatten() };
         let mut state = self.state();
         let alone = found.is_some_and(|found| found.alone);
-        state.was_alone = found.map_or(state.was_alone, |found| found.alone);
-        let was_alone = state.was_alone;
+        state.metadata = found.or(state.metadata);
+        let was_alone = state.metadata.is_some_and(|last| last.alone);
         if state.replica.resyncs() || state.replica.state(alone) == Some(CopyState::Synced) {
             (state.facts.diverged, state.discards) = (false, None);
             state
@@ -144,7 +145,7 @@ impl Mirror {
         } else if leaves && !only {
             self.volume.alert(match was_alone {
                 true => "the disk with the ONLY current replica has failed: keep it, and see Repairs in docs/configure/volumes.md",
-                false => "the disk on this node has failed: replace it, and reboot this node",
+                false => "the disk on this node has failed, and is attached again when it answers. If it does not, replace it",
             });
             // Only without the connection does the other disk note that this copy is outdated. If
             // this fails, the next event repeats it.

@@ -1,0 +1,432 @@
+//! The local replica of a volume: whether it may serve, and whether it may write alone.
+//!
+//! Two nodes have a replica each. The replication below the engine keeps them in sync, freezes writes
+//! when the other replica is out of reach, and asks before it writes alone. One rule answers: a replica
+//! may write alone when it is known to be *current*, and the other node, its *partner*, has no *right
+//! to promote* any more. While the replicas are in sync, the nodes lend each other that right:
+//! [`recorded`] where the arbiter keeps a record, and else [`timed`]. See "Mirrored data" in
+//! `docs/internals/protocol.md`.
+//!
+//! A seized resource has no partner. Its data here is either usable by itself, or not at all.
+
+mod heartbeat;
+mod keeper;
+mod recorded;
+mod report;
+mod stored;
+mod timed;
+
+use heapless::Vec;
+
+use self::recorded::Recorded;
+pub(super) use self::stored::Stored;
+use self::timed::Timed;
+use super::Engine;
+use super::outbox::Queued;
+use crate::claims::Hold;
+use crate::codec::Standing;
+use crate::config::Config;
+use crate::group::Member;
+use crate::record::Arbiter;
+use crate::schedule::Timer;
+use crate::surface::{
+    CopyState, CopyStatus, Event, Fatal, MemberState, Phase, Reason, ReplicaRisk,
+};
+use crate::types::{GroupId, NodeId, NodeSet, Now, ResourceId};
+use crate::{limits, operator, timing};
+
+/// One volume of the cluster, on a node that may or may not have a replica of it.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) struct Replica {
+    resource: ResourceId,
+    /// [`operator::tag`] of its name.
+    volume: u32,
+    group: Option<GroupId>,
+    partner: Option<NodeId>,
+    arbiter: Option<Arbiter>,
+    own: CopyStatus,
+    timed: Timed,
+    recorded: Recorded,
+    /// It has every acknowledged write. That stays true while this node holds the group with a lease.
+    is_current: bool,
+    /// Nothing from before then shows that it is current.
+    doubted_at: Now,
+    /// This node's clock may have stood still until then, so no timed right counts from before.
+    awake_at: Now,
+    /// A mount has begun since `doubted_at`.
+    is_mounting: bool,
+    /// The volume was mounted, and its unmount is not confirmed.
+    is_mounted: bool,
+    /// Since when it asks whether it may write alone.
+    asked_at: Option<Now>,
+    /// When that was answered last. The answer may get lost on its way.
+    answered_at: Option<Now>,
+    is_wait_logged: bool,
+    /// The arbiter has granted a claim since the replicas were last in sync.
+    has_claimed: bool,
+    /// The partner is told to give its recorded right up.
+    recalls: bool,
+    /// Since when it is frozen without a proof, while the partner could serve.
+    blocks_since: Option<Now>,
+    /// It must not be used, and that was logged.
+    is_old: bool,
+}
+
+pub(super) type Replicas = Vec<Replica, { limits::VOLUMES }>;
+
+/// The volumes of a node's image. Another cluster file can only regroup them, or leave them out.
+pub(super) fn of_image(config: &Config, now: Now) -> Replicas {
+    let volumes = config.resource_ids().filter(|id| config.exclusivity(*id).is_data());
+    let replica = |resource: ResourceId| Replica {
+        resource,
+        volume: operator::tag(&config.resources[resource.index()].name),
+        group: None,
+        partner: None,
+        arbiter: None,
+        own: CopyStatus::default(),
+        timed: Timed::new(now),
+        recorded: Recorded::new(config.keeps_state),
+        is_current: false,
+        doubted_at: now,
+        awake_at: Now::ZERO,
+        is_mounting: false,
+        is_mounted: false,
+        asked_at: None,
+        answered_at: None,
+        is_wait_logged: false,
+        has_claimed: false,
+        recalls: false,
+        blocks_since: None,
+        is_old: false,
+    };
+    volumes.map(replica).collect()
+}
+
+impl Replica {
+    fn is(&self, resource: ResourceId) -> bool {
+        self.group.is_some() && self.resource == resource
+    }
+
+    fn doubt(&mut self, now: Now) {
+        (self.is_current, self.is_mounting) = (false, false);
+        self.doubted_at = now;
+        self.recorded.claim = None;
+    }
+
+    fn is_synced(&self) -> bool {
+        self.own.state == CopyState::Synced && !self.own.asks
+    }
+}
+
+impl Engine {
+    /// Takes the state of the copy here of a mirrored or seized resource. Others are ignored.
+    pub fn handle_copy(&mut self, now: Now, resource: ResourceId, copy: CopyStatus) {
+        self.enter(now);
+        if let Some(replica) = self.replicas.iter_mut().find(|replica| replica.is(resource)) {
+            let before = core::mem::replace(&mut replica.own, copy);
+            replica.asked_at = copy.asks.then(|| replica.asked_at.unwrap_or(now));
+            replica.has_claimed &= !replica.is_synced();
+            // After a boot it is unusable until it is attached.
+            if copy.state == CopyState::Unusable && before.state != CopyState::Unusable {
+                replica.doubt(now);
+                replica.timed.give_up();
+                replica.recorded.give_up();
+            }
+            let in_use = match self.resources[resource.index()] {
+                Member::Idle => false,
+                Member::Running => true,
+                _ => before.state == CopyState::Synced,
+            };
+            // Before any heartbeat ends the partner's right: it takes over as from a dead node.
+            if in_use && copy.state == CopyState::Unusable {
+                self.outbox.reset(Fatal::DiskLost, Some(resource));
+            }
+        }
+        self.decide(now);
+    }
+
+    /// Finds each volume's group, partner and arbiter in the active cluster file.
+    pub(super) fn place_replicas(&mut self) {
+        for n in 0..self.replicas.len() {
+            let is_volume = |id: &ResourceId| {
+                self.config.exclusivity(*id).is_data()
+                    && operator::tag(&self.config.resources[id.index()].name)
+                        == self.replicas[n].volume
+            };
+            let resource = self.config.resource_ids().find(is_volume);
+            let group = resource.and_then(|resource| self.group_of(resource));
+            let pair = group.map_or(NodeSet::EMPTY, |id| self.config.replicas(id));
+            let (me, arbiter) = (self.config.me, self.config.arbiter(pair));
+            let replica = &mut self.replicas[n];
+            (replica.resource, replica.group) = (resource.unwrap_or(replica.resource), group);
+            replica.partner = pair.without(me).lowest().filter(|_| pair.contains(me));
+            replica.arbiter = arbiter;
+            if arbiter.is_none() && group.is_some() {
+                replica.recorded.lack_arbiter();
+            }
+        }
+    }
+
+    fn replica(&self, id: GroupId) -> Option<&Replica> {
+        self.replicas.iter().find(|replica| replica.group == Some(id))
+    }
+
+    /// The resource with the data of a group.
+    pub(super) fn data(&self, id: GroupId) -> Option<ResourceId> {
+        self.replica(id).map(|replica| replica.resource)
+    }
+
+    /// Members whose copy must not be used, as far as heard.
+    pub(super) fn old_copies(&self, id: GroupId, members: NodeSet) -> NodeSet {
+        let is_old = |node: &NodeId| {
+            let claim = self.claim_of(*node, id);
+            // A deposed holder that cannot unmount has not looked at its copy yet.
+            let is_deposed = claim.hold == Hold::Releasing && !self.is_last_holder(*node, id);
+            is_deposed || !self.may_have_current_copy(*node, id)
+        };
+        self.data(id).map_or(NodeSet::EMPTY, |_| members.iter().filter(is_old).collect())
+    }
+
+    /// Whether a node's replica could serve, by its last report. True for a group without data.
+    pub(super) fn may_have_current_copy(&self, node: NodeId, id: GroupId) -> bool {
+        if node == self.config.me || self.data(id).is_none() {
+            return !self.is_copy_old(id);
+        }
+        self.report_of(node, id).is_some_and(|(report, _)| report.is_usable)
+    }
+
+    /// Whether the copies of a group that never ran may still be connecting after a boot.
+    pub(super) fn is_connecting(&self, now: Now, id: GroupId) -> bool {
+        let group = &self.groups[id.index()];
+        let never = group.claim.tenure == 0 && group.newest_other(self.config.me).is_none();
+        self.data(id).is_some() && never && now < self.began + 2 * self.config.timing.linkwait
+    }
+
+    /// Whether the group must not start or resume here, because its copy may be old.
+    pub(super) fn is_copy_old(&self, id: GroupId) -> bool {
+        let Some(replica) = self.replica(id) else { return false };
+        let group = &self.groups[id.index()];
+        if group.claim.may_act() && !group.yielding && !replica.own.asks {
+            return false;
+        }
+        // If the connection is lost by now, the mount asks.
+        let is_connected = replica.is_synced() && !replica.recorded.is_void(self.config.me);
+        match replica.own.state {
+            CopyState::Unusable => true,
+            CopyState::Alone => false,
+            CopyState::Synced | CopyState::Unsure => !is_connected && !self.has_proof(replica),
+        }
+    }
+
+    /// Whether a replica is current, or a claim would prove that.
+    fn has_proof(&self, replica: &Replica) -> bool {
+        replica.is_current
+            || replica.timed.valid_until(self.schedule.now).is_some()
+            || (replica.recorded.is_confirmed(self.config.me, replica.own.data_id)
+                && self.hears_arbiter(replica))
+    }
+
+    fn hears_arbiter(&self, replica: &Replica) -> bool {
+        let patience = limits::PING_SILENCE * self.config.timing.deadtime;
+        replica.recorded.heard.is_some_and(|heard| self.schedule.now < heard.at + patience)
+    }
+
+    /// Whether a group has mirrored data, and the disk here says that the other copy is outdated.
+    pub(super) fn has_only_copy(&self, id: GroupId) -> bool {
+        self.replica(id).is_some_and(|it| it.partner.is_some() && it.own.state == CopyState::Alone)
+    }
+
+    /// Whether a group's replica needs permission to write alone, if it loses the other one.
+    pub(super) fn may_freeze(&self, id: GroupId) -> bool {
+        self.replica(id).is_some_and(|it| it.partner.is_some() && it.own.state != CopyState::Alone)
+    }
+
+    /// Whether a group may resume with its volume still mounted. No mount then shows that the replica
+    /// is current, and neither does a right while writes are frozen.
+    pub(super) fn may_resume_mounted(&self, id: GroupId) -> bool {
+        self.replica(id).is_none_or(|replica| {
+            !replica.own.asks && (replica.own.state == CopyState::Alone || self.has_proof(replica))
+        })
+    }
+
+    /// Whether a group's writes wait for permission or for a disk. Its members can then neither
+    /// answer nor stop, so their time limits do not run. A node that shuts down does not wait.
+    pub fn is_blocked_by_volume(&self, id: GroupId) -> bool {
+        let waits =
+            |own: CopyStatus| own.state != CopyState::Unusable && (own.asks || own.is_stalled);
+        self.replica(id).is_some_and(|replica| waits(replica.own))
+            && self.role() != MemberState::Leaving
+    }
+
+    /// Notes that a resource is started, if it is a volume.
+    pub(super) fn note_mount(&mut self, resource: ResourceId) {
+        for replica in self.replicas.iter_mut().filter(|replica| replica.is(resource)) {
+            replica.is_mounting = true;
+        }
+    }
+
+    /// Judges a group's replica, and answers its question.
+    pub(super) fn tend_replica(&mut self, now: Now, id: GroupId) {
+        let Some(n) = self.replicas.iter().position(|it| it.group == Some(id)) else { return };
+        if let Some(partner) = self.replicas[n].partner {
+            let may_write = self.may_write(now, id);
+            self.judge_replica(now, n, may_write);
+            self.end_recorded_right(n, partner, may_write);
+            self.answer_replica(now, n, id, partner);
+            self.give_up_frozen(now, n, id, partner);
+        }
+        let is_old = self.is_copy_old(id);
+        if core::mem::replace(&mut self.replicas[n].is_old, is_old) != is_old {
+            self.outbox.log(Event::CopyOld { group: id, yes: is_old });
+            self.changed();
+        }
+    }
+
+    /// Whether no other node can hold a group at present. After its lease has expired, a node that
+    /// could not unmount needs what any start needs.
+    fn may_write(&mut self, now: Now, id: GroupId) -> bool {
+        let group = &self.groups[id.index()];
+        self.holds_lease(now)
+            && group.claim.may_act()
+            && (!group.yielding
+                || (self.is_last_holder(self.config.me, id) && self.may_take(now, id)))
+    }
+
+    /// Works out whether a replica is known to be current.
+    fn judge_replica(&mut self, now: Now, n: usize, may_write: bool) {
+        let outlasts_takeover = self.partners_release(&self.replicas[n]).waits_long;
+        let replica = &mut self.replicas[n];
+        let member = self.resources[replica.resource.index()];
+        replica.is_mounted =
+            member == Member::Running || (replica.is_mounted && member != Member::Idle);
+        let right_ends = replica.timed.valid_until(now);
+        self.schedule.set(Timer::Run, right_ends.unwrap_or_default());
+        if may_write {
+            // A mount succeeds only with the connection, or with permission.
+            let has_mounted = replica.is_mounting && member == Member::Running;
+            replica.is_current |=
+                has_mounted || replica.own.state == CopyState::Alone || right_ends.is_some();
+            if !outlasts_takeover {
+                replica.timed.give_up();
+            }
+        } else {
+            replica.doubt(now);
+        }
+        if replica.own.state == CopyState::Alone {
+            replica.recorded.assume_present_record();
+        }
+        if replica.is_current || matches!(replica.own.state, CopyState::Synced | CopyState::Alone) {
+            replica.recorded.follow_data(replica.own.data_id);
+        }
+    }
+
+    /// Whether a heartbeat or a question that was sent after `at` has renewed the lease. So this node
+    /// still receives, and has seen the arbiter's clock since.
+    fn is_renewed_since(&self, at: Now) -> bool {
+        (self.suffices() && self.schedule.now >= at)
+            || self.lease.is_renewed_since(at, self.config.timing.lease)
+    }
+
+    /// Decides what to request from the arbiter and from the partner. A replica that is ahead claims even
+    /// if nothing waits for that: it got there by `vouch`, for a resync, by the partner's consent, or
+    /// because the other disk has failed.
+    fn end_recorded_right(&mut self, n: usize, partner: NodeId, may_write: bool) {
+        let (me, replica) = (self.config.me, &self.replicas[n]);
+        let recorded = &replica.recorded;
+        let is_alone = replica.own.state == CopyState::Alone;
+        let asks = replica.asked_at.is_some_and(|at| self.is_renewed_since(at));
+        let is_confirmed = recorded.is_confirmed(me, replica.own.data_id);
+        let is_lent = recorded.can_end(partner) && !recorded.is_over(partner);
+        let claims = if replica.is_current {
+            recorded.is_arbiter_behind()
+                || ((asks || is_alone) && is_lent)
+                || (is_alone && !replica.has_claimed)
+        } else {
+            let is_ahead = replica.own.is_ahead && replica.own.state == CopyState::Unsure;
+            is_confirmed && ((may_write && asks) || (is_ahead && !replica.has_claimed))
+        };
+        let claim = recorded.record().and(recorded.newest()).filter(|_| claims);
+        let recalls = (is_alone || (asks && replica.is_current)) && !recorded.is_over(partner);
+        if (claim, recalls) != (recorded.claim, replica.recalls) {
+            (self.replicas[n].recorded.claim, self.replicas[n].recalls) = (claim, recalls);
+            self.beats.urge();
+        }
+    }
+
+    /// Lets a replica write alone, if it asks and the rule allows it.
+    fn answer_replica(&mut self, now: Now, n: usize, id: GroupId, partner: NodeId) {
+        let Replica { asked_at, answered_at, timed, recorded, .. } = self.replicas[n];
+        let Some(asked_at) = asked_at else {
+            (self.replicas[n].answered_at, self.replicas[n].is_wait_logged) = (None, false);
+            return;
+        };
+        if let Some(again) = answered_at.map(|at| at + limits::ANSWER_AGAIN).filter(|at| now < *at)
+        {
+            return self.schedule.set(Timer::Run, again);
+        }
+        // An incarnation that leaves in order starts nothing any more, so its timed right is over.
+        let has_left =
+            self.incarnation(partner).is_some_and(|it| it.reported.standing == Standing::Leaving);
+        let over = timing::surely_over(self.right_lasts(id, true));
+        let right_ends = timed.lent_at().filter(|_| !has_left).map(|at| at + over);
+        let due = right_ends.map_or(asked_at, |at| at.max(asked_at));
+        self.schedule.set(Timer::Run, due);
+        if !self.replicas[n].is_current {
+            return;
+        }
+        if self.is_renewed_since(due) && recorded.is_over(partner) {
+            self.replicas[n].answered_at = Some(now);
+            self.schedule.set(Timer::Run, now + limits::ANSWER_AGAIN);
+            self.outbox.push(Queued::GoAlone(self.replicas[n].resource));
+            if answered_at.is_none() {
+                self.outbox.log(Event::CopyAlone { group: id });
+            }
+        } else if now < due && !core::mem::replace(&mut self.replicas[n].is_wait_logged, true) {
+            self.outbox.log(Event::CopyWaits { group: id, left: due - now });
+        }
+    }
+
+    /// Handles a replica that asks, and has no proof. A start is given up. A frozen volume cannot be
+    /// unmounted, so it waits as long as that keeps nobody from serving. Then the node resets itself.
+    fn give_up_frozen(&mut self, now: Now, n: usize, id: GroupId, partner: NodeId) {
+        let replica = self.replicas[n];
+        let is_hopeless = replica.own.asks && self.is_copy_old(id);
+        if is_hopeless && !replica.is_mounted && self.groups[id.index()].phase == Phase::Starting {
+            self.end(now, id, Reason::Failover);
+        }
+        let is_frozen = replica.own.asks && replica.is_mounted;
+        // Until the partner runs the group, the replicas may reconnect and let the unmount finish.
+        let is_overtaken = (is_hopeless && replica.recorded.is_void(self.config.me))
+            || (self.is_last_holder(partner, id) && self.phase_on(partner, id) == Phase::Running);
+        // A mount that had the connection when it began cannot be given up either.
+        let blocks =
+            is_hopeless && self.alive(partner).is_some() && self.may_have_current_copy(partner, id);
+        let since = blocks.then(|| replica.blocks_since.unwrap_or(now));
+        self.replicas[n].blocks_since = since;
+        if (is_frozen && is_overtaken) || since.is_some_and(|at| now >= at + limits::RECONNECT) {
+            self.outbox.reset(Fatal::VolumeFrozen, Some(replica.resource));
+        }
+    }
+
+    /// What keeps the local replica of a mirrored volume from serving, or from surviving a failure.
+    pub fn replica_risk(&self, resource: ResourceId) -> Option<ReplicaRisk> {
+        let replica = self.replicas.iter().find(|replica| replica.is(resource))?;
+        let (recorded, partner) = (&replica.recorded, replica.partner?);
+        let is_silent = replica.arbiter.is_some() && !self.hears_arbiter(replica);
+        match replica.own.state {
+            CopyState::Unusable => None,
+            CopyState::Alone => (!recorded.is_over(partner)).then_some(ReplicaRisk::Unrecorded),
+            _ if replica.is_synced() => None,
+            _ if recorded.is_void(self.config.me) && !replica.is_current => {
+                Some(ReplicaRisk::LeftBehind)
+            }
+            _ if is_silent && (recorded.held().is_some() || replica.is_current) => {
+                Some(ReplicaRisk::AwaitsArbiter)
+            }
+            _ if self.has_proof(replica) && recorded.can_end(partner) => {
+                Some(ReplicaRisk::AwaitsTakeover)
+            }
+            _ => Some(ReplicaRisk::Unproven),
+        }
+    }
+}

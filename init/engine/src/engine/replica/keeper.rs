@@ -1,0 +1,132 @@
+//! The dealings with the arbiter that keeps a volume's record, and a voter's part as that arbiter.
+
+use super::recorded::{Claimant, Heard};
+use super::{Arbiter, Engine, Replica};
+use crate::record::statement::Statement;
+use crate::record::{Request, Requests};
+use crate::surface::Keeping;
+use crate::types::{NodeId, ResourceId};
+use crate::witness::{Client, Word};
+
+impl Engine {
+    /// What a replica wants of its arbiter: its claim, or a record for replicas that are in sync.
+    pub(super) fn request(&self, replica: &Replica) -> Option<Request> {
+        let is_missing =
+            replica.recorded.heard.is_some_and(|it| it.keeps_records && it.record.is_none());
+        let is_partner_ready = replica.partner.is_some_and(|node| self.alive(node).is_some())
+            && self.partners_release(replica).keeps_records;
+        let claim = replica.recorded.claim;
+        (claim.is_some() || (is_missing && replica.is_synced() && is_partner_ready))
+            .then_some(Request { volume: replica.volume, claim })
+    }
+
+    /// The requests of the next question to the witness.
+    pub(in crate::engine) fn witness_requests(&self) -> Requests {
+        core::array::from_fn(|n| {
+            let replica = self.replicas.get(n).filter(|it| it.arbiter == Some(Arbiter::Witness));
+            self.request(replica?)
+        })
+    }
+
+    /// Whether frozen writes wait for the witness's next answer.
+    pub(in crate::engine) fn is_witness_awaited(&self) -> bool {
+        self.replicas.iter().any(|replica| {
+            replica.arbiter == Some(Arbiter::Witness)
+                && replica.asked_at.is_some_and(|asked_at| {
+                    let is_unrenewed =
+                        !self.is_renewed_since(asked_at) && self.holds_lease(self.schedule.now);
+                    is_unrenewed || replica.recorded.claim.is_some()
+                })
+        })
+    }
+
+    /// Takes the records in the witness's newest answer.
+    pub(in crate::engine) fn hear_witness_records(&mut self) {
+        let newest = self.witness().and_then(Client::newest);
+        // Until a question proves its age, the witness may not know that this node reads records.
+        let Some((answer, at)) = newest.filter(|(answer, _)| answer.word != Word::Unproven) else {
+            return;
+        };
+        for n in 0..self.replicas.len() {
+            let Replica { arbiter: Some(Arbiter::Witness), volume, .. } = self.replicas[n] else {
+                continue;
+            };
+            let mut records = answer.kept.iter().flat_map(|kept| kept.records).flatten();
+            let record = records.find(|record| record.volume == volume);
+            self.hear_arbiter(n, Heard { record, keeps_records: answer.kept.is_some(), at });
+        }
+    }
+
+    pub(super) fn hear_arbiter(&mut self, n: usize, heard: Heard) {
+        let replica = &mut self.replicas[n];
+        match replica.recorded.hear_arbiter(self.config.me, heard, replica.own.data_id) {
+            Claimant::Me => {
+                replica.is_current = true;
+                replica.has_claimed = !replica.is_synced();
+            }
+            Claimant::Partner => replica.doubt(self.schedule.now),
+            Claimant::Nobody => {}
+        }
+    }
+
+    /// How the arbiter keeps a volume's record. `None` without an arbiter, or news from it.
+    pub fn keeping(&self, resource: ResourceId) -> Option<Keeping> {
+        let replica = self.replicas.iter().find(|replica| replica.is(resource))?;
+        let heard = replica.recorded.heard.filter(|_| replica.arbiter.is_some())?;
+        let is_partner_older =
+            self.partners_report(replica).is_some_and(|(_, release)| !release.keeps_records);
+        let kept = self.witness().and_then(Client::newest).and_then(|(answer, _)| answer.kept);
+        Some(match heard.record {
+            _ if !heard.keeps_records || is_partner_older => Keeping::OlderRelease,
+            _ if kept.is_some_and(|kept| kept.is_failing) => Keeping::Failing,
+            Some(_) if replica.is_synced() && !replica.recorded.covers_both() => Keeping::NotYet,
+            Some(record) if record.generation.is_durable() => Keeping::OnDisk,
+            Some(_) => Keeping::InMemory,
+            None => Keeping::NotYet,
+        })
+    }
+
+    /// The record that this node keeps as a volume's arbiter, once it knows its disk.
+    pub(super) fn kept_record(&self, replica: &Replica) -> Option<Statement> {
+        let is_keeper = replica.arbiter == Some(Arbiter::Voter(self.config.me));
+        (is_keeper && replica.recorded.knows_disk()).then(|| {
+            let shown = self.records.shown();
+            Statement::of_record(shown.iter().flatten().find(|it| it.volume == replica.volume))
+        })
+    }
+
+    /// Carries out a node's requests, as the volume's arbiter.
+    pub(super) fn hear_requests(
+        &mut self,
+        volume: u32,
+        sender: NodeId,
+        statements: impl Iterator<Item = Statement>,
+    ) {
+        let before = self.records.shown();
+        for statement in statements {
+            if let Statement::Requests(claim) = statement {
+                self.records.handle_request(sender, Request { volume, claim });
+            }
+        }
+        if self.records.shown() != before {
+            self.beats.urge();
+        }
+    }
+
+    /// Erases the records that a node of an older release would not keep true. Returns whether they
+    /// are gone from the disk too, so that the node may get a lease.
+    pub(in crate::engine) fn erase_records_for(&mut self, node: NodeId) -> bool {
+        let mut are_gone = true;
+        for n in 0..self.replicas.len() {
+            let Replica { group: Some(id), arbiter, volume, .. } = self.replicas[n] else {
+                continue;
+            };
+            if arbiter == Some(Arbiter::Voter(self.config.me))
+                && self.report_of(node, id).is_some_and(|(_, release)| !release.keeps_records)
+            {
+                are_gone &= self.records.erase(|of| of == volume);
+            }
+        }
+        are_gone
+    }
+}

@@ -1,0 +1,342 @@
+//! Rights to promote that rest on the arbiter's record ([`crate::record`]). They have no time limit,
+//! and outlast reboots.
+//!
+//! Owns this node's right, and what the partner may hold. A node takes or offers a right only while
+//! neither node can hold one of another record. So the arbiter that confirms a node's right can also
+//! end the partner's, even if several records of the volume exist on several disks.
+
+use crate::record::statement::Statement;
+use crate::record::{Generation, Record};
+use crate::types::{NodeId, Now};
+
+/// The newest right that the partner may hold.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Lent {
+    Nothing,
+    UpTo(Generation),
+    /// After a boot: any right of the record with this id.
+    AnyOf(u32),
+    /// After a boot without a right.
+    Unknown,
+}
+
+/// What is known of this node's state partition.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+enum Disk {
+    Unread,
+    /// It was not found or is damaged. The next boot may find a right there.
+    Missing,
+    /// It was read, or this node has none.
+    Known,
+}
+
+/// The newest news from the arbiter.
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) struct Heard {
+    pub(super) record: Option<Record>,
+    /// False for an older release.
+    pub(super) keeps_records: bool,
+    pub(super) at: Now,
+}
+
+/// A right, and the [`crate::surface::CopyStatus::data_id`] of the replica that it is for.
+pub(in crate::engine) type Right = (Generation, u32);
+
+#[derive(Clone, Copy, Debug, Hash)]
+pub(super) struct Recorded {
+    right: Option<Right>,
+    /// The right that may be on the state partition.
+    stored: Option<Generation>,
+    /// What the last confirmed write has put there.
+    #[allow(
+        clippy::option_option,
+        reason = "there may have been no write, or one without a right"
+    )]
+    confirmed: Option<Option<Right>>,
+    disk: Disk,
+    lent: Lent,
+    /// The number of the newest heartbeat with an offer.
+    offered_by: u64,
+    /// The right that the partner has reported last.
+    partners: Option<Generation>,
+    pub(super) heard: Option<Heard>,
+    /// The claim that waits for the arbiter.
+    pub(super) claim: Option<Generation>,
+}
+
+impl Recorded {
+    pub(super) fn new(has_disk: bool) -> Recorded {
+        Recorded {
+            right: None,
+            stored: None,
+            confirmed: None,
+            disk: if has_disk { Disk::Unread } else { Disk::Known },
+            lent: Lent::Unknown,
+            offered_by: 0,
+            partners: None,
+            heard: None,
+            claim: None,
+        }
+    }
+
+    /// No machine keeps a record. During a resize the partner may still report a right.
+    pub(super) fn lack_arbiter(&mut self) {
+        self.heard = Some(Heard { record: None, keeps_records: false, at: Now::ZERO });
+        if self.lent == Lent::Unknown {
+            self.lent = Lent::Nothing;
+        }
+    }
+
+    /// Whether the search for the state partition is over.
+    pub(super) fn knows_disk(&self) -> bool {
+        self.disk != Disk::Unread
+    }
+
+    /// What heartbeats say about this node's right.
+    pub(super) fn statement(&self) -> Statement {
+        match self.disk {
+            Disk::Known => Statement::Holds(self.held()),
+            Disk::Unread | Disk::Missing => Statement::HoldsAtLeast(self.held()),
+        }
+    }
+
+    pub(super) fn record(&self) -> Option<Record> {
+        self.heard?.record
+    }
+
+    /// The newest known generation of the arbiter's record, or of the last known one.
+    pub(super) fn newest(&self) -> Option<Generation> {
+        let lent = match self.lent {
+            Lent::UpTo(right) => Some(right),
+            Lent::Nothing | Lent::AnyOf(_) | Lent::Unknown => None,
+        };
+        let own = self.right.map(|(right, _)| right);
+        let known = match self.heard {
+            Some(heard) => heard.record?.generation,
+            None => own.or(lent)?,
+        };
+        let same = [own, lent, Some(known)].into_iter().flatten().filter(|it| it.id == known.id);
+        same.max_by_key(|generation| generation.number)
+    }
+
+    /// The right that this node may have, in memory or on disk.
+    pub(super) fn held(&self) -> Option<Generation> {
+        self.right.map(|(right, _)| right).or(self.stored)
+    }
+
+    /// Whether neither node can hold a right of another record.
+    fn is_only(&self, id: u32) -> bool {
+        let is_lent_only = match self.lent {
+            Lent::Nothing => true,
+            Lent::UpTo(right) => right.id == id,
+            Lent::AnyOf(lent) => lent == id,
+            Lent::Unknown => false,
+        };
+        is_lent_only && self.knows_disk() && self.held().is_none_or(|held| held.id == id)
+    }
+
+    /// Whether the record, as last heard, confirms that this replica is current.
+    pub(super) fn is_confirmed(&self, me: NodeId, data_id: u32) -> bool {
+        let right = self.right.filter(|(_, of)| *of == data_id);
+        right.zip(self.record()).is_some_and(|((right, _), record)| record.confirms(me, right))
+    }
+
+    /// Whether the partner has claimed the record since this node took its right.
+    pub(super) fn is_void(&self, me: NodeId) -> bool {
+        self.right.zip(self.record()).is_some_and(|((right, _), record)| record.voids(me, right))
+    }
+
+    /// Whether the partner has no right that the arbiter could confirm.
+    pub(super) fn is_over(&self, partner: NodeId) -> bool {
+        match self.lent {
+            Lent::Nothing => true,
+            Lent::UpTo(right) => self.record().is_some_and(|record| record.voids(partner, right)),
+            Lent::AnyOf(_) | Lent::Unknown => false,
+        }
+    }
+
+    /// Whether the partner's right is over, or is of the arbiter's record.
+    pub(super) fn can_end(&self, partner: NodeId) -> bool {
+        let id = self.record().map(|record| record.generation.id);
+        self.is_over(partner) || matches!(self.lent, Lent::UpTo(right) if Some(right.id) == id)
+    }
+
+    /// Whether the arbiter shows an older generation than before, as after a snapshot was restored.
+    pub(super) fn is_arbiter_behind(&self) -> bool {
+        self.record().is_some_and(|record| Some(record.generation) != self.newest())
+    }
+
+    /// Whether both nodes have the newest right, and this one has stored it if it can.
+    pub(super) fn covers_both(&self) -> bool {
+        self.covers_partner()
+            && self.right.map(|(right, _)| right) == self.partners
+            && (self.confirmed.is_none_or(|stored| stored == self.durable_right()))
+    }
+
+    /// Whether the partner has reported the newest right.
+    pub(super) fn covers_partner(&self) -> bool {
+        self.partners.is_some() && self.partners == self.newest()
+    }
+
+    /// The right that the partner lacks, and may take while the replicas are in sync.
+    pub(super) fn offer(&self) -> Option<Generation> {
+        self.newest().filter(|newest| self.is_only(newest.id) && !self.covers_partner())
+    }
+
+    /// Records that the heartbeat with this number has an offer.
+    pub(super) fn lend(&mut self, right: Generation, heartbeat: u64) {
+        if !matches!(self.lent, Lent::AnyOf(_)) {
+            self.lent = Lent::UpTo(right);
+        }
+        self.offered_by = heartbeat;
+    }
+
+    /// Takes a right, if it is of the only record.
+    fn take(&mut self, right: Generation, data_id: u32) {
+        if self.newest().is_some_and(|newest| newest.id == right.id) && self.is_only(right.id) {
+            self.right = Some((right, data_id));
+        }
+    }
+
+    pub(super) fn give_up(&mut self) {
+        self.right = None;
+    }
+
+    /// The replica is known to be current, and the replication has this id for its data now.
+    pub(super) fn follow_data(&mut self, data_id: u32) {
+        self.right = self.right.map(|(right, _)| (right, data_id));
+    }
+
+    /// Assumes that an unknown right of the partner is one of the arbiter's present record.
+    pub(super) fn assume_present_record(&mut self) {
+        if self.lent == Lent::Unknown && self.heard.is_some() {
+            self.lent = self.newest().map_or(Lent::Nothing, Lent::UpTo);
+        }
+    }
+
+    /// Notes that the partner may have this right too.
+    fn raise_lent(&mut self, held: Generation) {
+        self.lent = match self.lent {
+            Lent::Nothing => Lent::UpTo(held),
+            Lent::UpTo(lent) if held.id != lent.id => Lent::Unknown,
+            Lent::UpTo(lent) if held.number > lent.number => Lent::UpTo(held),
+            lent => lent,
+        };
+    }
+
+    /// Takes a statement from the partner's newest heartbeat, which echoes `echoed`.
+    pub(super) fn hear_partner(&mut self, statement: Statement, echoed: u64, synced: Option<u32>) {
+        match (statement, synced) {
+            (Statement::Holds(right) | Statement::HoldsAtLeast(right), _) => {
+                self.partners = right;
+                let present = self.record().map(|record| record.generation.id);
+                // Only a claim ends a right of the present record that may be on a lost disk.
+                let may_be_stored = match self.lent {
+                    _ if matches!(statement, Statement::Holds(_)) => false,
+                    Lent::Nothing => false,
+                    Lent::UpTo(Generation { id, .. }) | Lent::AnyOf(id) => {
+                        self.heard.is_none() || present == Some(id)
+                    }
+                    Lent::Unknown => true,
+                };
+                // It accepts no older heartbeat any more, and so no earlier offer.
+                if echoed > self.offered_by && !may_be_stored {
+                    self.lent = Lent::Nothing;
+                }
+                self.assume_present_record();
+                right.into_iter().for_each(|right| self.raise_lent(right));
+                self.forget_lost_record();
+            }
+            (Statement::Offers(right), Some(data_id)) => self.take(right, data_id),
+            (Statement::Recalls, _) => self.give_up(),
+            _ => {}
+        }
+    }
+
+    /// The partner runs an older release. It has no right, and does not respect this node's.
+    pub(super) fn hear_older_partner(&mut self) {
+        (self.right, self.partners, self.lent) = (None, None, Lent::Nothing);
+    }
+
+    pub(super) fn forget_partners_report(&mut self) {
+        self.partners = None;
+    }
+
+    /// Both replicas are in sync, so a right of another record than the arbiter's can be replaced.
+    pub(super) fn give_up_other_record(&mut self) {
+        let id = self.newest().map(|newest| newest.id);
+        self.right.take_if(|(right, _)| Some(right.id) != id);
+    }
+
+    /// Takes news from the arbiter.
+    pub(super) fn hear_arbiter(&mut self, me: NodeId, heard: Heard, data_id: u32) -> Claimant {
+        let before = self.newest();
+        self.heard = Some(heard);
+        self.forget_lost_record();
+        let Some(record) = heard.record else { return Claimant::Nobody };
+        if self.lent == Lent::AnyOf(record.generation.id) {
+            self.lent = self.newest().map_or(self.lent, Lent::UpTo);
+        }
+        // A claim gives its node a right, which it may not have reported yet.
+        if before != Some(record.generation) && record.claimant.is_some_and(|node| node != me) {
+            self.raise_lent(record.generation);
+        }
+        if before.is_some_and(|before| record.voids(me, before)) {
+            return Claimant::Partner;
+        }
+        let is_granted =
+            |claim: &mut Generation| *claim != record.generation && record.confirms(me, *claim);
+        if self.claim.take_if(is_granted).is_none() {
+            return Claimant::Nobody;
+        }
+        self.take(record.generation, data_id);
+        Claimant::Me
+    }
+
+    /// A record that was only in memory cannot return, and so confirms no right any more.
+    fn forget_lost_record(&mut self) {
+        let is_lost = |right: Generation| {
+            let id = self.record().map(|record| record.generation.id);
+            self.heard.is_some() && !right.is_durable() && id != Some(right.id)
+        };
+        if matches!(self.lent, Lent::UpTo(right) if is_lost(right)) {
+            self.lent = Lent::Nothing;
+        }
+    }
+
+    /// The right that belongs on the state partition.
+    pub(super) fn durable_right(&self) -> Option<Right> {
+        self.right.filter(|(right, _)| right.is_durable())
+    }
+
+    /// Records what the state partition holds, or with `is_certain` false, may hold from now on.
+    pub(super) fn note_stored(&mut self, right: Option<Right>, is_certain: bool) {
+        let generation = right.map(|(right, _)| right);
+        self.stored = if is_certain { generation } else { generation.or(self.stored) };
+        if is_certain {
+            (self.confirmed, self.disk) = (Some(right), Disk::Known);
+        }
+    }
+
+    /// Takes the right on the state partition. It counts only at the end of the search for that
+    /// partition, because this node may take or give up rights afterwards.
+    pub(super) fn restore(&mut self, right: Option<Right>, was_read: bool) {
+        self.note_stored(right, false);
+        let before = self.disk;
+        self.disk = if was_read || before == Disk::Known { Disk::Known } else { Disk::Missing };
+        if before == Disk::Unread {
+            self.right = right;
+            if let (Some((right, _)), Lent::Unknown) = (right, self.lent) {
+                self.lent = Lent::AnyOf(right.id);
+            }
+        }
+    }
+}
+
+/// Whose claim the arbiter shows for the first time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Claimant {
+    Nobody,
+    Me,
+    Partner,
+}

@@ -1,0 +1,66 @@
+//! A node's report on its replica: the bits of [`crate::codec::GroupLine::fit`].
+//!
+//! All that a partner of release 0.5.0 or older needs is here. Such a node keeps no records. It
+//! lends a timed right while it holds the group, and reads the same into its partner's reports.
+
+use crate::claims::Hold;
+use crate::peer::Word;
+
+const SYNCED: i16 = 1;
+const RIGHT: i16 = 2;
+const USABLE: i16 = 4;
+/// For older releases: the holder stops the group, and still lends the right.
+const STILL_LENDS: i16 = 8;
+/// The sender waits for [`crate::timing::long_right`], even if its partner has held the group in
+/// between. The oldest releases do not.
+const WAITS_LONG: i16 = 16;
+// Older releases read promises into the next five bits, which this one does not make.
+const KEEPS_RECORDS: i16 = 1024;
+const LENDS: i16 = 2048;
+
+#[derive(Clone, Copy, Debug)]
+#[allow(clippy::struct_excessive_bools, reason = "independent bits of a heartbeat")]
+pub(super) struct Report {
+    /// The replica is in sync.
+    pub(super) is_synced: bool,
+    /// The node has a timed right.
+    pub(super) has_right: bool,
+    /// The group may start there.
+    pub(super) is_usable: bool,
+    /// The heartbeat lends a timed right.
+    pub(super) lends: bool,
+}
+
+/// What a node's release does.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Release {
+    pub(super) keeps_records: bool,
+    pub(super) waits_long: bool,
+}
+
+impl Report {
+    pub(super) fn encode(self, hold: Hold) -> i16 {
+        let bits = [
+            (self.is_synced, SYNCED),
+            (self.has_right, RIGHT),
+            (self.is_usable, USABLE),
+            (self.lends, LENDS),
+            (hold == Hold::Releasing, STILL_LENDS),
+            (true, WAITS_LONG | KEEPS_RECORDS),
+        ];
+        bits.into_iter().filter(|(is_set, _)| *is_set).map(|(_, bit)| bit).sum()
+    }
+
+    pub(super) fn decode(word: &Word) -> (Report, Release) {
+        let has = |bit: i16| word.fit.is_some_and(|bits| bits & bit != 0);
+        let release = Release { keeps_records: has(KEEPS_RECORDS), waits_long: has(WAITS_LONG) };
+        let older_lends = has(SYNCED) && (word.claim.hold == Hold::Holding || has(STILL_LENDS));
+        let report = Report {
+            is_synced: has(SYNCED),
+            has_right: has(RIGHT),
+            is_usable: has(USABLE),
+            lends: if release.keeps_records { has(LENDS) } else { older_lends },
+        };
+        (report, release)
+    }
+}

@@ -1,0 +1,71 @@
+//! Rights and records on the state partition.
+
+use super::Engine;
+use super::recorded::Right;
+use crate::limits;
+use crate::operator::Register;
+use crate::record::statement::Statement;
+use crate::record::{Records, Table};
+
+/// What one table holds about volumes.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
+pub(in crate::engine) struct Stored {
+    /// In the order of the engine's volumes.
+    rights: [Option<Right>; limits::VOLUMES],
+    records: Table,
+}
+
+impl Engine {
+    /// What belongs on the state partition.
+    pub(in crate::engine) fn volumes_to_store(&self) -> Stored {
+        Stored {
+            rights: core::array::from_fn(|n| self.replicas.get(n)?.recorded.durable_right()),
+            records: self.records.newest(),
+        }
+    }
+
+    pub(in crate::engine) fn encode_stored(
+        &self,
+        stored: Stored,
+    ) -> impl Iterator<Item = Register> {
+        let rights = self.replicas.iter().zip(stored.rights).filter_map(|(replica, right)| {
+            let (right, data_id) = right?;
+            let statements = [Statement::Holds(Some(right)), Statement::DataId(data_id)];
+            Some(statements.map(|statement| statement.encode(replica.volume)))
+        });
+        let records = stored.records.into_iter().flatten();
+        let records = records.map(|it| Statement::of_record(Some(&it)).encode(it.volume));
+        rights.flatten().chain(records)
+    }
+
+    /// Notes a write that has begun, or is confirmed.
+    pub(in crate::engine) fn note_stored(&mut self, stored: Stored, is_confirmed: bool) {
+        for (replica, right) in self.replicas.iter_mut().zip(stored.rights) {
+            replica.recorded.note_stored(right, is_confirmed);
+        }
+        if is_confirmed && !self.replicas.is_empty() {
+            self.records.handle_stored(stored.records);
+            self.beats.urge();
+        }
+    }
+
+    /// Takes what the state partition holds. `None` if this node has no partition that it can use.
+    pub(in crate::engine) fn restore_volumes(&mut self, registers: Option<&[Register]>) {
+        let mut records = Table::default();
+        for (replica, record) in self.replicas.iter_mut().zip(&mut records) {
+            let (mut right, mut data_id) = (None, None);
+            for statement in Statement::about(replica.volume, registers.unwrap_or_default()) {
+                match statement {
+                    Statement::Holds(stored) => right = stored,
+                    Statement::DataId(stored) => data_id = Some(stored),
+                    _ => *record = statement.record(replica.volume).flatten(),
+                }
+            }
+            replica.recorded.restore(right.zip(data_id), registers.is_some());
+        }
+        // A partition that returns has nothing that is newer than this node's memory.
+        if registers.is_some() && !self.records.is_durable() {
+            self.records = Records::new(self.boot.0.rotate_left(32), Some(records));
+        }
+    }
+}

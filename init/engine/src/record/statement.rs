@@ -1,0 +1,96 @@
+//! What nodes state about records, in heartbeats and on the state partition.
+//!
+//! A statement has the layout of an operator's register that every release ignores: `Unmanaged` with
+//! a value above 1. So an older release accepts the heartbeat. On its state partition it drops the
+//! statements with its first write, as it must, because it does not keep them true.
+//!
+//! ```text
+//! key: the volume's tag | value: the id, or 2 | epoch: 0 | counter: the number | node: the kind
+//! ```
+
+use super::{Generation, Record};
+use crate::operator::{Key, Register, Stamp};
+use crate::types::NodeId;
+
+/// The value of a statement without a generation.
+const NO_ID: u32 = 2;
+/// The kind of a record without a claimant. The next kinds are those of a claim by each node.
+const RECORD: u8 = 16;
+
+/// One statement about a volume.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Statement {
+    /// The right that the sender has, in memory or on its disk.
+    Holds(Option<Generation>),
+    /// The right in the sender's memory. It could not read its disk, which may have another one.
+    HoldsAtLeast(Option<Generation>),
+    /// Only on disk: the right is for the replica with this [`crate::surface::CopyStatus::data_id`].
+    DataId(u32),
+    /// The replicas are in sync, so the partner may take this right.
+    Offers(Generation),
+    /// The sender's replica is current and wants to write alone, so the partner must give its right up.
+    Recalls,
+    /// [`super::Request::claim`], for the voter.
+    Requests(Option<Generation>),
+    /// The voter's record: its generation and its claimant.
+    Keeps(Option<(Generation, Option<NodeId>)>),
+}
+
+impl Statement {
+    pub(crate) fn of_record(record: Option<&Record>) -> Statement {
+        Statement::Keeps(record.map(|record| (record.generation, record.claimant)))
+    }
+
+    /// The record or its absence, if this statement is about that.
+    #[allow(clippy::option_option, reason = "no news differs from the news of no record")]
+    pub(crate) fn record(self, volume: u32) -> Option<Option<Record>> {
+        let Statement::Keeps(record) = self else { return None };
+        Some(record.map(|(generation, claimant)| Record { volume, generation, claimant }))
+    }
+
+    pub(crate) fn encode(self, volume: u32) -> Register {
+        let (kind, generation) = match self {
+            Statement::Holds(right) => (0, right),
+            Statement::DataId(number) => (1, Some(Generation { id: NO_ID, number })),
+            Statement::Offers(right) => (2, Some(right)),
+            Statement::Recalls => (3, None),
+            Statement::Requests(claim) => (4, claim),
+            Statement::HoldsAtLeast(right) => (5, right),
+            Statement::Keeps(None) => (RECORD, None),
+            Statement::Keeps(Some((generation, claimant))) => {
+                (claimant.map_or(RECORD, |node| RECORD + 1 + node.0), Some(generation))
+            }
+        };
+        let Generation { id, number } = generation.unwrap_or(Generation { id: NO_ID, number: 0 });
+        let stamp = Stamp { epoch: 0, counter: number, node: NodeId(kind) };
+        Register { key: Key::Unmanaged(volume), value: id, stamp }
+    }
+
+    /// The volume and the statement. `None` for an operator's register, and for an unknown kind.
+    pub(crate) fn decode(register: &Register) -> Option<(u32, Statement)> {
+        let Register { key: Key::Unmanaged(volume), value: id @ NO_ID.., stamp } = *register else {
+            return None;
+        };
+        let generation = (id != NO_ID).then_some(Generation { id, number: stamp.counter });
+        let statement = match stamp.node.0 {
+            0 => Statement::Holds(generation),
+            1 => Statement::DataId(stamp.counter),
+            2 => Statement::Offers(generation?),
+            3 => Statement::Recalls,
+            4 => Statement::Requests(generation),
+            5 => Statement::HoldsAtLeast(generation),
+            kind @ RECORD.. => {
+                let claimant = (kind - RECORD).checked_sub(1).map(NodeId);
+                Statement::Keeps(generation.map(|generation| (generation, claimant)))
+            }
+            _ => return None,
+        };
+        Some((volume, statement))
+    }
+
+    /// The statements about one volume among these registers, in their order.
+    pub(crate) fn about(volume: u32, registers: &[Register]) -> impl Iterator<Item = Statement> {
+        let all = registers.iter().filter_map(Statement::decode);
+        all.filter(move |(about, _)| *about == volume).map(|(_, statement)| statement)
+    }
+}

@@ -1,0 +1,240 @@
+//! Ordinary bad days of a mirrored volume, and the ways in which the arbiter's record could lie.
+//!
+//! The replication judges the data in every run: no old replica is ever written to.
+
+use super::data::{cut, unreplicated, with_volume, with_voters};
+use super::draft::{Draft, ms, secs};
+use super::{Judged, Scenario, expect, fence, first_from, witness};
+use crate::clock::At;
+use crate::facts::Facts;
+use crate::plan::{Episode, Fault, On, Part, Plan, Way, Wire, Wish};
+
+/// A pair with a witness, all with disks. Returns a time at which both replicas are recorded.
+fn with_witness(draft: &mut Draft) -> At {
+    witness::pair(draft);
+    recorded(draft)
+}
+
+/// The same, or with a voter. Also returns the fault that powers the arbiter off.
+fn with_arbiter(draft: &mut Draft) -> (At, Fault) {
+    if draft.rng.chance(600) {
+        return (with_witness(draft), Fault::WitnessDark);
+    }
+    with_voters(draft, 1);
+    (recorded(draft), Fault::PowerCut(2))
+}
+
+fn recorded(draft: &mut Draft) -> At {
+    with_volume(draft);
+    (draft.plan.cluster.disks, draft.plan.cluster.witness_state) = (true, true);
+    // Beyond three slow writes to state partitions.
+    draft.moment() + secs(14)
+}
+
+/// Checks that a machine serves and writes just before all faults end.
+fn served_at_last(plan: &Plan, facts: &Facts, due: usize) -> Judged {
+    let at = plan.healed - ms(100);
+    let holder = facts.holder(0, at);
+    expect(holder == Some(due), || format!("{holder:?} serves at the end, and {due} should"))?;
+    let gap = facts.write_gaps.iter().find(|gap| (gap.start..gap.end).contains(&at));
+    expect(gap.is_none(), || format!("no write in {gap:?}"))
+}
+
+/// Checks that only the faults have ended a machine's incarnation.
+fn never_reset(facts: &Facts) -> Judged {
+    let reset = facts.ends.iter().find(|end| end.why != "power cut");
+    expect(reset.is_none(), || format!("a machine went down: {reset:?}"))
+}
+
+/// Checks that the standby never serves while the faults last.
+fn never_moved(plan: &Plan, facts: &Facts) -> Judged {
+    let taken = facts.begun(0, first_from(plan), plan.healed).find(|tenure| tenure.machine == 1);
+    expect(taken.is_none(), || format!("node2 has served: {taken:?}"))
+}
+
+/// One node dies while the arbiter is down. The other one serves when the arbiter is back.
+pub(super) const VOLUME_ARBITER_DOWN: Scenario = Scenario {
+    name: "volume-arbiter-down",
+    make: |draft| {
+        let (at, arbiter) = with_arbiter(draft);
+        let (dead, lasts) = (draft.rng.index(2), draft.rng.time(secs(3), secs(90)));
+        draft.fault(at + secs(1), lasts + secs(25), Fault::PowerCut(dead));
+        draft.fault(at, lasts, arbiter);
+    },
+    judge: |plan, facts, _| {
+        let dies = |id| plan.episodes.iter().any(|it| it.fault == Fault::PowerCut(id));
+        never_reset(facts)?;
+        served_at_last(plan, facts, usize::from(dies(0)))
+    },
+};
+
+/// With fencing, the standby loses its power together with its BMC. One command ends the pause.
+pub(super) const VOLUME_BMC_DOWN: Scenario = Scenario {
+    name: "volume-bmc-down",
+    make: |draft| {
+        fence::pair(draft);
+        let at = recorded(draft);
+        let waits = draft.rng.time(secs(10), secs(90));
+        draft.fault(at, waits + secs(10), Fault::NoFence(1));
+        draft.fault(at, waits + secs(10), Fault::PowerCut(1));
+        draft.ask(at + waits, 0, Wish::TakeoverAnyway);
+    },
+    judge: |plan, facts, _| never_reset(facts).and_then(|()| served_at_last(plan, facts, 0)),
+};
+
+/// All machines lose their power at once. The arbiter and either node return.
+pub(super) const VOLUME_ONE_RETURNS: Scenario = Scenario {
+    name: "volume-one-returns",
+    make: |draft| {
+        let (at, arbiter) = with_arbiter(draft);
+        let survivor = draft.rng.index(2);
+        draft.fault(at, secs(60), Fault::PowerCut(1 - survivor));
+        draft.fault(at, secs(2), Fault::PowerCut(survivor));
+        let lasts = draft.rng.time(ms(1), secs(20));
+        draft.fault(at, lasts, arbiter);
+    },
+    judge: |plan, facts, _| {
+        let stays_off = |it: &Episode| it.until > it.from + secs(30);
+        let survivor =
+            plan.episodes.iter().any(|it| stays_off(it) && it.fault == Fault::PowerCut(0));
+        served_at_last(plan, facts, usize::from(survivor))
+    },
+};
+
+/// The disks of both replicas stall, as under one SAN, or only one of them.
+pub(super) const VOLUME_DISKS_STALL: Scenario = Scenario {
+    name: "volume-disks-stall",
+    make: |draft| {
+        let (at, _) = with_arbiter(draft);
+        let lasts = draft.rng.time(secs(2), secs(170));
+        for id in Part(draft.rng.pick(&[0b11, 0b11, 0b01, 0b10])).iter() {
+            draft.fault(at, lasts, Fault::StalledVolume(id));
+        }
+        draft.plan.healed = at + lasts + secs(10);
+    },
+    judge: |plan, facts, _| {
+        never_reset(facts)?;
+        expect(facts.tenures.len() == 1, || format!("it was restarted: {:?}", facts.tenures))?;
+        served_at_last(plan, facts, 0)
+    },
+};
+
+/// The switch reboots. Its ports fail and return a few seconds apart.
+pub(super) const VOLUME_SWITCH_REBOOTS: Scenario = Scenario {
+    name: "volume-switch-reboots",
+    make: |draft| {
+        let (at, _) = with_arbiter(draft);
+        draft.plan.cluster.private = true;
+        for id in 0..draft.plan.cluster.nodes {
+            let [from, until] = [at, at + secs(60)].map(|at| at + draft.rng.time(ms(0), secs(4)));
+            draft.fault(from, until - from, Fault::Cut(Wire::Lan(id)));
+        }
+        draft.plan.healed = at + secs(75);
+    },
+    judge: |plan, facts, _| never_reset(facts).and_then(|()| never_moved(plan, facts)),
+};
+
+/// The standby dies, and the witness loses its power about when it stores the claim. Then the active
+/// node dies, and the other two boot.
+pub(super) const RECORD_UNSYNCED: Scenario = Scenario {
+    name: "record-unsynced",
+    make: |draft| {
+        let at = with_witness(draft);
+        let dark = at + draft.rng.time(ms(100), ms(1600));
+        draft.fault(at, secs(4), Fault::PowerCut(1));
+        draft.fault(dark, secs(3), Fault::WitnessDark);
+        draft.fault(dark + ms(200), secs(20), Fault::PowerCut(0));
+    },
+    judge: super::promises_suffice,
+};
+
+/// The active node writes alone, the witness is reinstalled, and the active node dies.
+pub(super) const RECORD_LOST: Scenario = Scenario {
+    name: "record-lost",
+    make: |draft| {
+        let at = with_witness(draft);
+        draft.fault(at, secs(30), unreplicated());
+        draft.fault(at, secs(30), cut());
+        draft.fault(at + secs(4), secs(1), Fault::WitnessWiped);
+        draft.fault(at + secs(12), secs(18), Fault::PowerCut(0));
+    },
+    judge: |plan, facts, _| never_moved(plan, facts),
+};
+
+/// The active node is frozen. The standby takes over, writes and dies. The first one gets the lease.
+pub(super) const RECORD_FROZEN_OVERTAKEN: Scenario = Scenario {
+    name: "record-frozen-overtaken",
+    make: |draft| {
+        let at = with_witness(draft);
+        let these = Part::only(0);
+        draft.fault(at, secs(30), cut());
+        draft.fault(
+            at,
+            secs(8),
+            Fault::Apart { these, those: Part::WITNESS, way: Way::Both, on: On::All },
+        );
+        draft.fault(at + secs(6), secs(24), Fault::PowerCut(1));
+        if draft.rng.chance(500) {
+            draft.fault(at + secs(6), secs(1), Fault::WitnessWiped);
+        }
+    },
+    judge: |plan, facts, _| {
+        let again = facts.begun(0, first_from(plan), plan.healed).find(|it| it.machine == 0);
+        expect(again.is_none(), || format!("node1 has served again: {again:?}"))
+    },
+};
+
+/// The witness runs without its state directory while the standby dies, and later with it again.
+pub(super) const RECORD_RETURNS: Scenario = Scenario {
+    name: "record-returns",
+    make: |draft| {
+        let at = with_witness(draft);
+        let dies = at + draft.rng.time(ms(0), secs(8));
+        draft.fault(at, secs(20), Fault::WitnessWithoutState);
+        if draft.rng.chance(500) {
+            draft.fault(at, secs(20), Fault::HungDisk(1));
+        }
+        draft.fault(dies, at + secs(21) - dies, Fault::PowerCut(1));
+        draft.fault(at + secs(19), secs(40), Fault::PowerCut(0));
+    },
+    judge: super::promises_suffice,
+};
+
+/// The witness and the standby are down, and an operator vouches for the other replica. The witness
+/// is told when it returns. Then the active node dies, and the standby boots.
+pub(super) const RECORD_AFTER_VOUCH: Scenario = Scenario {
+    name: "record-after-vouch",
+    make: |draft| {
+        let at = with_witness(draft);
+        draft.fault(at, secs(8), Fault::WitnessDark);
+        draft.fault(at + secs(1), secs(24), Fault::PowerCut(1));
+        draft.ask(at + secs(5), 0, Wish::Vouch);
+        draft.fault(at + secs(22), secs(40), Fault::PowerCut(0));
+    },
+    judge: |plan, facts, _| never_moved(plan, facts),
+};
+
+/// The witness is set back to a snapshot while the active node writes alone, which then dies.
+pub(super) const RECORD_FROM_SNAPSHOT: Scenario = Scenario {
+    name: "record-from-snapshot",
+    make: |draft| {
+        let at = with_witness(draft);
+        draft.fault(at, secs(6), Fault::WitnessSnapshot);
+        draft.fault(at + secs(1), secs(20), Fault::PowerCut(1));
+        draft.fault(at + secs(18), secs(40), Fault::PowerCut(0));
+    },
+    judge: |plan, facts, _| never_moved(plan, facts),
+};
+
+/// The standby's disk fails, and works again after both nodes have lost their power.
+pub(super) const RECORD_AFTER_DISK_FAILURE: Scenario = Scenario {
+    name: "record-after-disk-failure",
+    make: |draft| {
+        let (at, _) = with_arbiter(draft);
+        let dark = at + draft.rng.time(ms(1), secs(3));
+        draft.fault(at, dark - at, Fault::FailedVolume(1));
+        draft.fault(dark, secs(2), Fault::PowerCut(1));
+        draft.fault(dark, secs(40), Fault::PowerCut(0));
+    },
+    judge: super::promises_suffice,
+};
