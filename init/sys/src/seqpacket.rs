@@ -157,7 +157,8 @@ mod tests {
         assert_eq!((&buffer[..second.len], second.descriptor.is_some()), (&b"two"[..], false));
         assert!(crate::would_block(&b.receive(&mut buffer).unwrap_err()));
         drop(a);
-        assert_eq!(b.receive(&mut buffer).unwrap().len, 0);
+        // A child that another test has forked holds a copy of `a` until its `exec`.
+        assert_eq!(b.receive_waiting(&mut buffer).unwrap().len, 0);
     }
 
     #[test]
