@@ -168,20 +168,48 @@ impl Crowd {
 /// pings are under way that it always has one to answer, and so few that none is lost.
 pub fn saturate(client: &Host, to: Ipv4Addr) -> Running {
     const UNDER_WAY: usize = 128;
-    let raw = || rustix::net::socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::ICMP));
-    let socket = client.enter(raw).expect("a raw socket");
-    sockopt::set_socket_timeout(&socket, Timeout::Recv, Some(GIVE_UP)).expect("a timeout");
-    let ping = [&[8, 0][..], &checksum(&[8, 0]), &[0; 4]].concat();
+    let pings = Pings::new(client, to);
     let mut missing = UNDER_WAY;
     let step = move || {
-        for _ in 0..missing {
-            let _ =
-                rustix::net::sendto(&socket, &ping, SendFlags::empty(), &SocketAddrV4::new(to, 0));
-        }
-        let answer = rustix::net::recv(&socket, &mut [0; 64], RecvFlags::empty());
-        missing = if answer.is_ok() { 1 } else { UNDER_WAY };
+        (0..missing).for_each(|_| pings.send());
+        missing = if pings.await_reply() { 1 } else { UNDER_WAY };
     };
     Running::on(client, step)
+}
+
+/// Echo requests to one address.
+#[derive(Debug)]
+pub struct Pings {
+    socket: OwnedFd,
+    to: SocketAddrV4,
+}
+
+impl Pings {
+    /// A source of requests on a host.
+    pub fn new(client: &Host, to: Ipv4Addr) -> Pings {
+        let raw = || rustix::net::socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::ICMP));
+        let (socket, to) = (client.enter(raw).expect("a raw socket"), SocketAddrV4::new(to, 0));
+        sockopt::set_socket_timeout(&socket, Timeout::Recv, Some(GIVE_UP)).expect("a timeout");
+        Pings { socket, to }
+    }
+
+    fn send(&self) {
+        let ping = [&[8, 0][..], &checksum(&[8, 0]), &[0; 4]].concat();
+        let _ = rustix::net::sendto(&self.socket, &ping, SendFlags::empty(), &self.to);
+    }
+
+    /// Whether a reply arrives in time.
+    fn await_reply(&self) -> bool {
+        /// The position of the ICMP type, which is zero in a reply.
+        const TYPE: usize = 20;
+        let mut packet = [0; 64];
+        while rustix::net::recv(&self.socket, &mut packet, RecvFlags::empty()).is_ok() {
+            if packet[TYPE] == 0 {
+                return true;
+            }
+        }
+        false
+    }
 }
 
 /// A single packet that belongs to no connection.
@@ -219,6 +247,16 @@ impl Flood {
             while u64::from(self.sent - first) < due(start, per_second).min(count.into()) {
                 self.send_one();
             }
+        }
+    }
+
+    /// Sends so many packets as fast as the node that answers `pace` takes them, on a host of any speed.
+    pub fn fill(&mut self, count: u32, pace: &Pings) {
+        const BURST: u32 = 100;
+        for _ in 0..count.div_ceil(BURST) {
+            (0..BURST).for_each(|_| self.send_one());
+            pace.send();
+            pace.await_reply();
         }
     }
 

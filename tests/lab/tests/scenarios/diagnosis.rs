@@ -9,7 +9,7 @@ use std::time::{Duration, Instant};
 
 use kodo_config::secrets::{hex, sha256};
 use kodo_tests_lab::hosts::{self, Host};
-use kodo_tests_lab::load::{Flood, Packet, saturate};
+use kodo_tests_lab::load::{Flood, Packet, Pings, saturate};
 use kodo_tests_lab::pauses::Pauses;
 use kodo_tests_lab::traffic::{Echo, Running, echo_server, web_server};
 use kodo_tests_lab::{Cluster, DIRECTORS, Story, TOKEN, Told, command};
@@ -256,16 +256,18 @@ fn capture_of_a_flood_and_half_a_million_connections_cause_no_failover() {
 
     // A flow of an unknown protocol lasts ten minutes. A stray TCP segment would expire before it is listed.
     let tables = [
-        ("flow", "conntrack-table", inside, [192, 168, 0, 50], Packet::Unknown),
-        ("balanced", "ipvs-table", outside, VIP, Packet::Udp),
+        ("flow", "conntrack-table", inside, [10, 1, 0, 1], [192, 168, 0, 50], Packet::Unknown),
+        ("balanced", "ipvs-table", outside, VIP, VIP, Packet::Udp),
     ];
     for host in [inside, outside] {
         host.ip("route add blackhole 172.16.0.0/16");
     }
-    for (kind, table, host, to, packet) in tables {
+    for (kind, table, host, via, to, packet) in tables {
+        // More than the node can receive would make its health checks time out, and move the group.
+        let pace = Pings::new(host, via.into());
         let mut packets = Flood::new(host, SocketAddrV4::new(to.into(), 7000), packet);
         story.waits("a large table", 10 * SOON, |_| {
-            packets.send(20_000, 5000);
+            packets.fill(20_000, &pace);
             let status = story.admin("node1").status().ok()?;
             status["limits"]
                 .as_array()?
