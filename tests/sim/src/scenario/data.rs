@@ -177,17 +177,27 @@ pub(super) const VOLUME_DECLARED_DEAD_RETURN: Scenario = Scenario {
         with_voters(draft, voters);
         with_volume(draft);
         let at = draft.moment();
-        let back_at = at + secs(14);
+        let voters_back_at = at + secs(14);
+        // Voters that return first, and do not reach the primary, have a view of their own by then.
+        let head_start = draft.rng.pick(&[ms(0), secs(14)]);
+        let back_at = voters_back_at + head_start;
         draft.fault(at, back_at - at, Fault::PowerCut(1));
         for voter in 2..2 + voters {
-            draft.fault(at + secs(6), back_at - at - secs(6), Fault::PowerCut(voter));
+            draft.fault(at + secs(6), voters_back_at - at - secs(6), Fault::PowerCut(voter));
         }
         draft.ask(at + secs(9), 0, Wish::TakeoverAnyway);
         let cut_at = back_at + draft.rng.time(ms(500), secs(9));
         // Without their LAN they wait before they join, while the replicas are resynced.
         draft.plan.cluster.private = true;
-        for node in 1..2 + voters {
-            draft.fault(back_at - ms(1), cut_at - back_at, Fault::Cut(Wire::Lan(node)));
+        draft.fault(back_at - ms(1), cut_at - back_at, Fault::Cut(Wire::Lan(1)));
+        for voter in 2..2 + voters {
+            let fault = if head_start == ms(0) {
+                Fault::Cut(Wire::Lan(voter))
+            } else {
+                let these = Part::only(voter);
+                Fault::Apart { these, those: Part::only(0), way: Way::Both, on: On::All }
+            };
+            draft.fault(voters_back_at - ms(1), cut_at - voters_back_at + ms(2), fault);
         }
         draft.split(cut_at, secs(25), Part::only(0));
         if draft.rng.chance(500) {
