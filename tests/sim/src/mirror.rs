@@ -146,7 +146,7 @@ impl Copy {
         let state = match (self.attached, self.mark, self.link) {
             (false, ..) | (_, Mark::Partial, _) | (.., Link::Target) => CopyState::Unusable,
             (_, Mark::Alone, _) => CopyState::Alone,
-            (.., Link::Synced) => CopyState::Synced,
+            (.., Link::Synced) if !self.is_ahead => CopyState::Synced,
             _ => CopyState::Unsure,
         };
         let asks = matches!(self.role, DrbdRole::Frozen | DrbdRole::Waiting(_)) && !self.flagging;

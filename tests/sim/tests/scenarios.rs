@@ -155,6 +155,8 @@ scenarios! {
     record_lost "record-lost" 2,
     record_frozen_overtaken "record-frozen-overtaken" 4,
     record_returns "record-returns" 4,
+    record_returns_unread "record-returns-unread" 2,
+    record_of_failed_disk "record-of-failed-disk" 4,
     record_after_vouch "record-after-vouch" 2,
     record_from_snapshot "record-from-snapshot" 2,
     record_after_disk_failure "record-after-disk-failure" 3,

@@ -62,7 +62,7 @@ pub(super) struct Replica {
     /// When that was answered last. The answer may get lost on its way.
     answered_at: Option<Now>,
     is_wait_logged: bool,
-    /// The arbiter has granted a claim since the replicas were last in sync.
+    /// The arbiter has granted a claim of its present record since the replicas were last in sync.
     has_claimed: bool,
     /// The partner is told to give its recorded right up.
     recalls: bool,
@@ -334,15 +334,15 @@ impl Engine {
         let (me, replica) = (self.config.me, &self.replicas[n]);
         let recorded = &replica.recorded;
         let is_alone = replica.own.state == CopyState::Alone;
+        let is_ahead = replica.own.is_ahead && replica.own.state == CopyState::Unsure;
         let asks = replica.asked_at.is_some_and(|at| self.is_renewed_since(at));
         let is_confirmed = recorded.is_confirmed(me, replica.own.data_id);
         let is_lent = recorded.can_end(partner) && !recorded.is_over(partner);
         let claims = if replica.is_current {
             recorded.is_arbiter_behind()
                 || ((asks || is_alone) && is_lent)
-                || (is_alone && !replica.has_claimed)
+                || ((is_alone || is_ahead) && !replica.has_claimed)
         } else {
-            let is_ahead = replica.own.is_ahead && replica.own.state == CopyState::Unsure;
             is_confirmed && ((may_write && asks) || (is_ahead && !replica.has_claimed))
         };
         let claim = recorded.record().and(recorded.newest()).filter(|_| claims);

@@ -200,6 +200,20 @@ pub(super) const RECORD_RETURNS: Scenario = Scenario {
     judge: super::promises_suffice,
 };
 
+/// The same, but the standby reboots first, and cannot read the right on its state partition.
+pub(super) const RECORD_RETURNS_UNREAD: Scenario = Scenario {
+    name: "record-returns-unread",
+    make: |draft| {
+        let at = with_witness(draft);
+        draft.fault(at, secs(50), Fault::HungDisk(1));
+        draft.fault(at, secs(50), Fault::WitnessWithoutState);
+        draft.fault(at, secs(1), Fault::PowerCut(1));
+        draft.fault(at + secs(35), secs(16), Fault::PowerCut(1));
+        draft.fault(at + secs(49), secs(50), Fault::PowerCut(0));
+    },
+    judge: super::promises_suffice,
+};
+
 /// The witness and the standby are down, and an operator vouches for the other replica. The witness
 /// is told when it returns. Then the active node dies, and the standby boots.
 pub(super) const RECORD_AFTER_VOUCH: Scenario = Scenario {
@@ -237,4 +251,22 @@ pub(super) const RECORD_AFTER_DISK_FAILURE: Scenario = Scenario {
         draft.fault(dark, secs(40), Fault::PowerCut(0));
     },
     judge: super::promises_suffice,
+};
+
+/// Either node's disk fails together with its state partition, so its right stays there. The other
+/// node must claim the record without waiting for the end of the connection.
+pub(super) const RECORD_OF_FAILED_DISK: Scenario = Scenario {
+    name: "record-of-failed-disk",
+    make: |draft| {
+        let at = with_witness(draft);
+        let failed = draft.rng.index(2);
+        draft.fault(at, secs(2), Fault::HungDisk(failed));
+        draft.fault(at, secs(2), Fault::FailedVolume(failed));
+        draft.fault(at + secs(1), secs(2), Fault::PowerCut(failed));
+        draft.fault(at + secs(1), secs(60), Fault::PowerCut(1 - failed));
+    },
+    judge: |plan, facts, _| {
+        let served = facts.begun(0, first_from(plan) + secs(2), plan.healed).next();
+        expect(served.is_none(), || format!("the failed disk has served: {served:?}"))
+    },
 };

@@ -3,7 +3,7 @@
 use super::recorded::{Claimant, Heard};
 use super::{Arbiter, Engine, Replica};
 use crate::record::statement::Statement;
-use crate::record::{Request, Requests};
+use crate::record::{Record, Request, Requests};
 use crate::surface::Keeping;
 use crate::types::{NodeId, ResourceId};
 use crate::witness::{Client, Word};
@@ -59,6 +59,8 @@ impl Engine {
 
     pub(super) fn hear_arbiter(&mut self, n: usize, heard: Heard) {
         let replica = &mut self.replicas[n];
+        let id = |record: Record| record.generation.id;
+        replica.has_claimed &= heard.record.map(id) == replica.recorded.record().map(id);
         match replica.recorded.hear_arbiter(self.config.me, heard, replica.own.data_id) {
             Claimant::Me => {
                 replica.is_current = true;

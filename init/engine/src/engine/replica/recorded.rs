@@ -229,15 +229,12 @@ impl Recorded {
         match (statement, synced) {
             (Statement::Holds(right) | Statement::HoldsAtLeast(right), _) => {
                 self.partners = right;
-                let present = self.record().map(|record| record.generation.id);
-                // Only a claim ends a right of the present record that may be on a lost disk.
+                // Only a claim ends a right that may be on a disk which the partner cannot read.
                 let may_be_stored = match self.lent {
                     _ if matches!(statement, Statement::Holds(_)) => false,
                     Lent::Nothing => false,
-                    Lent::UpTo(Generation { id, .. }) | Lent::AnyOf(id) => {
-                        self.heard.is_none() || present == Some(id)
-                    }
-                    Lent::Unknown => true,
+                    Lent::UpTo(lent) => lent.is_durable(),
+                    Lent::AnyOf(_) | Lent::Unknown => true,
                 };
                 // It accepts no older heartbeat any more, and so no earlier offer.
                 if echoed > self.offered_by && !may_be_stored {
