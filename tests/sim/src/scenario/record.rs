@@ -200,16 +200,20 @@ pub(super) const RECORD_RETURNS: Scenario = Scenario {
     judge: super::promises_suffice,
 };
 
-/// The same, but the standby reboots first, and cannot read the right on its state partition.
+/// The same, but the standby reboots first, and cannot read the right on its state partition. In half
+/// of the runs the other node then reboots too.
 pub(super) const RECORD_RETURNS_UNREAD: Scenario = Scenario {
     name: "record-returns-unread",
     make: |draft| {
         let at = with_witness(draft);
-        draft.fault(at, secs(50), Fault::HungDisk(1));
-        draft.fault(at, secs(50), Fault::WitnessWithoutState);
+        draft.fault(at, secs(90), Fault::HungDisk(1));
+        draft.fault(at, secs(90), Fault::WitnessWithoutState);
         draft.fault(at, secs(1), Fault::PowerCut(1));
-        draft.fault(at + secs(35), secs(16), Fault::PowerCut(1));
-        draft.fault(at + secs(49), secs(50), Fault::PowerCut(0));
+        if draft.rng.index(2) == 0 {
+            draft.fault(at + secs(35), secs(1), Fault::PowerCut(0));
+        }
+        draft.fault(at + secs(75), secs(16), Fault::PowerCut(1));
+        draft.fault(at + secs(89), secs(50), Fault::PowerCut(0));
     },
     judge: super::promises_suffice,
 };

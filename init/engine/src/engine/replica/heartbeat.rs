@@ -183,10 +183,13 @@ impl Engine {
         let data_id = replica.is_synced().then_some(replica.own.data_id);
         if !release.keeps_records {
             replica.recorded.hear_older_partner();
-        } else if report.is_synced && data_id.is_some() {
-            replica.recorded.give_up_other_record();
         }
-        all.for_each(|statement| replica.recorded.hear_partner(statement, echo.heard, data_id));
+        for statement in all {
+            if report.is_synced && data_id.is_some() {
+                replica.recorded.give_up_other_record(statement);
+            }
+            replica.recorded.hear_partner(statement, echo.heard, data_id);
+        }
         if replica.recorded.statement() != before {
             self.beats.urge();
         }

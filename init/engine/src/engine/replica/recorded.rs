@@ -260,9 +260,13 @@ impl Recorded {
     }
 
     /// Both replicas are in sync, so a right of another record than the arbiter's can be replaced.
-    pub(super) fn give_up_other_record(&mut self) {
+    /// While the partner cannot read its disk, a stored right stays: after a reboot, it is the only
+    /// sign of the record whose right may be on that disk.
+    pub(super) fn give_up_other_record(&mut self, partners: Statement) {
         let id = self.newest().map(|newest| newest.id);
-        self.right.take_if(|(right, _)| Some(right.id) != id);
+        if self.stored.is_none() || matches!(partners, Statement::Holds(_)) {
+            self.right.take_if(|(right, _)| Some(right.id) != id);
+        }
     }
 
     /// Takes news from the arbiter.
