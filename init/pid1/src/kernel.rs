@@ -119,9 +119,12 @@ pub(crate) fn settle(notes: &mut Vec<(Class, String)>) {
     }
 }
 
-/// Sets whether a task that has hung for [`HUNG_TASK`] resets the node.
+/// Sets whether a task that has hung for [`HUNG_TASK`] resets the node. The same goes for an RCU
+/// stall, because DRBD waits for its disk under `rcu_read_lock` in `w_after_conn_state_ch`.
 pub(crate) fn panic_on_hung_task(panics: bool) -> std::io::Result<()> {
-    fs::write("/proc/sys/kernel/hung_task_panic", if panics { "1" } else { "0" })
+    let value = if panics { "1" } else { "0" };
+    let hung_task = fs::write("/proc/sys/kernel/hung_task_panic", value);
+    hung_task.and(fs::write("/proc/sys/kernel/panic_on_rcu_stall", value))
 }
 
 /// Returns a fault if the kernel's command line lacks the preemption parameter, or one of the

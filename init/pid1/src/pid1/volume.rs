@@ -103,7 +103,7 @@ impl Pid1 {
         if volumes.blocked_at.is_some() != was_spared
             && let Err(error) = kernel::panic_on_hung_task(was_spared)
         {
-            self.note(&Class::WARN, &format!("kernel.hung_task_panic: {error}"));
+            self.note(&Class::WARN, &format!("cannot set whether hung tasks panic: {error}"));
         }
     }
 

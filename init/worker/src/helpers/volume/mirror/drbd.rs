@@ -88,6 +88,11 @@ impl Drbd {
         run(SETUP, &arguments)
     }
 
+    /// Treats the disk as failed, without waiting for it.
+    pub(super) fn detach(&self) -> Result<(), String> {
+        run(SETUP, &["detach", &self.minor, "--force"])
+    }
+
     fn metadata(&self, partition: &Path, action: &[&str]) -> Result<(), String> {
         let partition = &*partition.to_string_lossy();
         let disk = ["--force", &self.minor, "v08", partition, "internal"];

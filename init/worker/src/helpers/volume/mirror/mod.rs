@@ -76,6 +76,8 @@ struct State {
     /// Since when the regular examination has been reading.
     reads_since: Option<Duration>,
     is_stalled: bool,
+    /// For how long the local disk has had requests, and has completed none.
+    silence: Duration,
     /// Questions of the kernel that wait for an answer, and the number of the newest one.
     questions: Vec<Question>,
     number: u32,
@@ -259,10 +261,10 @@ impl Mirror {
             self.volume.alert(&format!("{} is not used: {why}", partition.device));
             return Partition::Refused;
         }
-        for watch in [Mirror::watch, Mirror::watch_stalls] {
-            let own = Arc::clone(self);
-            std::thread::spawn(move || watch(&own));
-        }
+        let own = Arc::clone(self);
+        std::thread::spawn(move || own.watch());
+        let own = Arc::clone(self);
+        std::thread::spawn(move || own.watch_stalls());
         Partition::Used(path)
     }
 
@@ -403,7 +405,11 @@ impl Mirror {
         // The kernel's question and its answer may overtake the event of the lost connection.
         let is_outdated =
             state.copy == CopyState::Synced && !status::read(self.volume.id.0).connected;
-        let copy = if is_outdated { CopyState::Unsure } else { state.copy };
+        let copy = match state.copy {
+            _ if state.silence >= self.setup.disk_timeout => CopyState::Unusable,
+            _ if is_outdated => CopyState::Unsure,
+            copy => copy,
+        };
         let status = CopyStatus {
             state: copy,
             asks: !state.questions.is_empty(),

@@ -84,6 +84,10 @@ impl Replica {
         ["Failed", "Diskless"].contains(&self.disk.as_str())
     }
 
+    pub(super) fn is_peer_diskless(&self) -> bool {
+        ["Failed", "Diskless"].contains(&self.peer_disk.as_str())
+    }
+
     /// Whether the other replica depends on a resync from this one.
     pub(super) fn is_source(&self) -> bool {
         self.sends

@@ -1,13 +1,16 @@
-//! Notices that the requests of a volume wait for a disk, here or on the other node.
+//! Notices that the requests of a volume wait for a disk, here or on the other node, and gives up a
+//! disk that stalls for too long.
 
 use std::path::Path;
+use std::sync::Arc;
+use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use kodo_node::fact::Class;
 use kodo_node::io::CopyState;
 use kodo_sys::clock;
 
-use super::{Mirror, status};
+use super::{Mirror, State, status};
 
 const INTERVAL: Duration = Duration::from_millis(500);
 /// Readings in a row without progress that make a stall.
@@ -44,18 +47,31 @@ impl Requests {
 
 impl Mirror {
     /// Reports stalls for ever. It reads nothing from a disk.
-    pub(super) fn watch_stalls(&self) {
+    pub(super) fn watch_stalls(self: &Arc<Mirror>) {
         let mut before = [Requests::default(); 2];
         let mut readings = 0_u32;
         let mut is_logged = false;
+        let mut detach = None;
         loop {
             clock::sleep(INTERVAL);
             let partition = self.state().partition.clone();
             let now = [Requests::of(&self.drbd.device()), Requests::of(&partition)];
             let waits = now.iter().zip(before).any(|(now, before)| now.waits_since(before));
             readings = if waits { readings.saturating_add(1) } else { 0 };
-            before = now;
+            let [_, disk] = now;
             let mut state = self.state();
+            let is_idle = disk.in_flight == 0 && state.reads_since.is_none();
+            // Readings are counted, because the clock jumps when a virtual machine resumes.
+            let answers = is_idle || disk.completed != before[1].completed;
+            state.silence = if answers { Duration::ZERO } else { state.silence + INTERVAL };
+            before = now;
+            if state.silence >= self.setup.disk_timeout
+                && detach.as_ref().is_none_or(JoinHandle::is_finished)
+            {
+                // The command may wait for another one, which waits for this disk.
+                let own = Arc::clone(self);
+                detach = Some(thread::spawn(move || own.give_up_disk()));
+            }
             // Writes that wait for permission have their own messages.
             if readings == LOGGED && state.questions.is_empty() {
                 is_logged = true;
@@ -75,6 +91,24 @@ impl Mirror {
                 self.publish(&mut state);
             }
         }
+    }
+
+    /// DRBD's own timeout covers only a primary's requests and its metadata. Without this, a start
+    /// that examines the disk first would wait for ever.
+    fn give_up_disk(&self) {
+        let link = status::read(self.volume.id.0);
+        // A primary would go on writing without asking. It ends the connection itself, and then asks.
+        let has_writer = link.connected && link.peer_is_primary;
+        if !link.is_diskless && !has_writer {
+            // If this fails, the next reading repeats it.
+            let _ = self.drbd.detach();
+        }
+    }
+
+    /// Whether DRBD has detached the disk for a stall, and not for an error. Its timer may be a few
+    /// readings ahead.
+    pub(super) fn has_timed_out(&self, state: &State) -> bool {
+        state.silence + 4 * INTERVAL >= self.setup.disk_timeout
     }
 }
 

@@ -103,7 +103,8 @@ impl Mirror {
                 .take_if(|problem| matches!(problem, Problem::PeerTooSmall | Problem::Unrelated));
         }
         let is_first = state.facts.problem != Some(Problem::Unreadable);
-        let rescues = diskless && is_first && state.replica.is_source();
+        let rescues =
+            diskless && is_first && state.replica.is_source() && !self.has_timed_out(&state);
         state.reattaches = diskless && (rescues || state.reattaches);
         if state.is_barred() {
             state.copy = CopyState::Unusable;
@@ -114,9 +115,11 @@ impl Mirror {
         self.report(&mut state);
         let leaves = diskless && !state.replica.has_given_up() && !state.replica.is_primary();
         let new = state.replica.both_new() && found.is_some_and(|found| found.new);
+        // DRBD reports the failure of the other disk before it begins a new generation.
+        let gets_ahead = state.replica.is_peer_diskless() && found.is_some_and(|it| !it.is_ahead);
         let settled = found.is_none()
             || (state.replica.has_given_up() && alone)
-            || alone == state.replica.peer_is_old();
+            || (alone == state.replica.peer_is_old() && !gets_ahead);
         let waits = state.replica.is_connected() && !state.questions.is_empty();
         let holds =
             state.awaits_choice() && !state.replica.is_connected() && !state.replica.has_given_up();
