@@ -207,9 +207,10 @@ impl Recorded {
         self.right = self.right.map(|(right, _)| (right, data_id));
     }
 
-    /// Assumes that an unknown right of the partner is one of the arbiter's present record.
+    /// Assumes that an unknown right of the partner is one of the arbiter's present record, unless
+    /// the state partition may still show a right of another.
     pub(super) fn assume_present_record(&mut self) {
-        if self.lent == Lent::Unknown && self.heard.is_some() {
+        if self.lent == Lent::Unknown && self.heard.is_some() && self.knows_disk() {
             self.lent = self.newest().map_or(Lent::Nothing, Lent::UpTo);
         }
     }
