@@ -172,6 +172,8 @@ fn volume_timeouts_reach_the_engine_and_change_the_hash_only_when_set() {
     assert_eq!(accepted(&set("start_timeout = \"60s\"")).file_hash(), hash);
     let longer = accepted(&set("start_timeout = \"4min\"\nstop_timeout = \"50s\""));
     assert_ne!(longer.file_hash(), hash);
+    assert_eq!(accepted(&set("disk_timeout = \"3min\"")).file_hash(), hash);
+    assert_ne!(accepted(&set("disk_timeout = \"20s\"")).file_hash(), hash);
     let config = longer.node("node1").unwrap();
     let volume = &config.engine.resources[config.engine.groups[0].members[0].index()];
     assert_eq!([volume.start_timeout, volume.stop_timeout], [240, 50].map(Duration::from_secs));

@@ -10,10 +10,9 @@ use kodo_settings::network::{Mac, NicId};
 use serde::Serialize;
 use sha2::{Digest, Sha256};
 
-use super::Cluster;
 use super::node::Node;
 use super::port::Nic;
-use super::{group, node, proxy, service, vip};
+use super::{Cluster, Volume, group, node, proxy, service, vip};
 
 /// A file's hash, while it is computed.
 pub(super) struct Hash(Sha256);
@@ -129,6 +128,9 @@ impl Cluster {
         }
         for volume in self.volumes.iter().filter(|volume| !volume.lan_fallback) {
             hash.add("no LAN fallback", &volume.name);
+        }
+        for volume in self.volumes.iter().filter(|it| it.disk_timeout != Volume::DISK_TIMEOUT) {
+            hash.add("disk timeout", &(&volume.name, volume.disk_timeout));
         }
         service::hash_newer_settings(&self.services, &mut hash);
         proxy::hash_newer_settings(&self.proxies, &mut hash);

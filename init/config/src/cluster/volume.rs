@@ -38,6 +38,9 @@ pub enum Store {
 }
 
 impl Volume {
+    /// The default outlasts a SAN's path failover: Linux gives an iSCSI path two minutes.
+    pub(crate) const DISK_TIMEOUT: Duration = Duration::from_secs(180);
+
     /// The time for a mount, with the check of the file system.
     #[must_use]
     pub fn start_timeout(&self) -> Duration {

@@ -60,9 +60,7 @@ const STARTS: RangeInclusive<Duration> = Duration::from_secs(20)..=Duration::fro
 /// kernel takes the unmount for a hung task.
 const STOP: Duration = Duration::from_secs(20);
 const STOPS: RangeInclusive<Duration> = Duration::from_secs(15)..=Duration::from_secs(60);
-/// The default `disk_timeout` outlasts a SAN's path failover: Linux gives an iSCSI path two minutes.
-/// DRBD allows ten.
-const DISK: Duration = Duration::from_secs(180);
+/// DRBD allows a `disk_timeout` of up to ten minutes.
 const DISKS: RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_secs(600);
 
 /// A partition that is [mirrored between two nodes](../configure/volumes.md). A group may have one volume,
@@ -227,7 +225,7 @@ pub(crate) fn read(
         let durable = durable(sink, table.durable, &mount);
         let volume = enter(sink, all, name, mount, store, timeouts);
         (volume.durable, volume.lan_fallback) = (durable, table.lan_fallback.unwrap_or(true));
-        volume.disk_timeout = disk_timeout.unwrap_or(DISK);
+        volume.disk_timeout = disk_timeout.unwrap_or(Volume::DISK_TIMEOUT);
     }
     sync::read(sink, synced, all);
 }
@@ -294,7 +292,7 @@ fn enter<'a>(
         timeouts,
         durable: Vec::new(),
         lan_fallback: true,
-        disk_timeout: DISK,
+        disk_timeout: Volume::DISK_TIMEOUT,
     });
     &mut all.volumes[position]
 }
