@@ -326,9 +326,9 @@ pub(crate) enum Command {
     BootServer(boot_server::BootServer),
     /// Run a witness (quorum server): its vote decides a network partition.
     ///
-    /// For a third machine that shares neither power feed nor switch with the nodes. Keeps no state
-    /// and runs until it is killed. Run exactly one for a cluster, and restart it when its machine
-    /// was restored from a snapshot. If only the witness fails, nothing stops.
+    /// For a third machine that shares neither power feed nor switch with the nodes. Runs until it
+    /// is killed. Run exactly one for a cluster, and give it `--state` if a cluster has a mirrored
+    /// volume. If only the witness fails, nothing stops.
     Witness(witness::Witness),
     /// Write an example cluster file with new secrets, or copy a built-in recipe.
     ///

@@ -125,6 +125,19 @@ fn slow_witness_and_unmet_peer_are_concerns_with_a_remedy() {
     assert!(seen(&status).concerns[0].contains("`kodo fence node2 off --file FILE`"));
 }
 
+#[test]
+fn node_that_waits_for_the_hold_off_does_not_advise_a_takeover() {
+    let mut status = healthy();
+    status.holdup = Some(kodo_engine::surface::Holdup::Quorum);
+    status.nodes[1].role = kodo_node::status::NodeRole::Dead;
+    for (word, advice) in
+        [(WitnessWord::HoldingOff, "end of its hold-off"), (WitnessWord::Idle, "takeover-anyway")]
+    {
+        status.witness = Some(witness(true, Some(1), word));
+        assert!(seen(&status).concerns[0].contains(advice), "{word:?}");
+    }
+}
+
 /// Makes a machine outside the cluster answer for the address of www.
 fn steal(status: &mut Status) {
     let stranger = Stranger {

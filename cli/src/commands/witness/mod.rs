@@ -51,7 +51,8 @@ pub(crate) struct Witness {
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = kodo_config::time::parse)]
     pub(crate) hold_off: std::time::Duration,
     /// Directory in which the witness records which replicas of mirrored volumes are current. Without
-    /// it, a restart of the witness loses that. Delete its files after restoring it from a snapshot.
+    /// it, a restart of the witness loses that. After you restore its machine from a snapshot, stop the
+    /// witness, delete the files in this directory, and start the witness.
     #[arg(long, value_name = "DIR", env = "STATE_DIRECTORY")]
     pub(crate) state: Option<PathBuf>,
 }
@@ -99,10 +100,12 @@ fn serve(options: &Witness) -> Result<Infallible, String> {
             options.hold_off.as_secs_f64()
         ),
     });
-    if let Some(why) = trouble {
-        let text = format!("records of volumes are kept only in memory until a restart: {why}");
-        log(&Line { level: Level::Alert, text });
-    }
+    let (level, place) = match (trouble, &options.state) {
+        (Some(why), _) => (Level::Alert, format!("only in memory until a restart: {why}")),
+        (None, Some(path)) => (Level::Info, format!("in {}", path.display())),
+        (None, None) => (Level::Info, "only in memory, because --state is not given".to_owned()),
+    };
+    log(&Line { level, text: format!("records of volumes are kept {place}") });
     // One byte more than the longest question, so that a longer datagram is not cut to a valid
     // length.
     let mut buffer = [0; limits::WITNESS + 1];

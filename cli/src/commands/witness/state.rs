@@ -60,7 +60,8 @@ impl Directory {
         let directory = Directory { path: path.to_owned(), _lock: lock };
         let tables = directory.read().map_err(|why| {
             format!(
-                "{}: {why}. Delete this file. Nodes whose replicas are in sync then open new records",
+                "{}: {why}. Delete this file and restart the witness. Nodes whose replicas are in \
+                 sync then open new records",
                 name.join(FILE).display()
             )
         })?;

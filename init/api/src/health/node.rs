@@ -128,7 +128,12 @@ pub(super) fn holdup(status: &Status) -> Option<String> {
     let (own, dead) =
         (&status.node, Vec::from_iter(dead.map(|node| node.name.as_str())).join(", "));
     let by_hand = format!("power {dead} off by hand, then run `kodo takeover-anyway` on {own}");
+    let holds_off =
+        |witness: &Witness| witness.reachable && witness.word == WitnessWord::HoldingOff;
     match status.holdup? {
+        Holdup::Quorum if status.witness.as_ref().is_some_and(holds_off) => Some(format!(
+            "{own} has no quorum until the witness votes again: wait for the end of its hold-off"
+        )),
         Holdup::Quorum => Some(format!(
             "{own} starts no group without quorum, because {dead} may be serving. If clients are not served, {by_hand}"
         )),

@@ -182,7 +182,7 @@ impl Replica<'_> {
                 format!("{arbiter} or the other node runs an older release")
             }
             RecordState::InMemory if status.witness.is_some() => {
-                "the witness has no state directory".to_owned()
+                "the witness has no usable state directory (see its log)".to_owned()
             }
             RecordState::InMemory => format!("{arbiter} has no state partition"),
             RecordState::OnDisk if has_no_partition => format!("{own} has no state partition"),
