@@ -6,9 +6,10 @@ use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use kodo_qemu::{Event, Mark, WitnessProgram};
+use kodo_qemu::{Boot, Event, Mark, WitnessProgram};
 use kodo_tests_lab::records::{MEMORY_MB, SOON, cluster, write};
-use kodo_tests_lab::{Story, previous_command, previous_image, read};
+use kodo_tests_lab::{Cluster, Story, named, previous_command, previous_image, read};
+use tempfile::TempDir;
 
 /// A healthy pair, the node that serves, and the other one.
 fn pair() -> (Story, String, String) {
@@ -72,16 +73,25 @@ fn assert_nothing_restarted(story: &Story, since: Mark) {
     }
 }
 
-/// It lasts longer than the kernel lets a task hang.
+/// First the standby returns. Then only the witness does, later than the kernel lets a task hang.
 #[test]
 #[ignore = "long"]
 fn standby_dies_while_the_witness_is_down() {
     let (story, active, standby) = pair();
     let before = story.now();
-    keeps_records(&story, &active, 0, || {
+    let lose_both = || {
         story.lab.stop_witness();
         story.lab.power_off(&standby).expect("power");
         opens_with(&story, &active, "until the witness or the other node answers");
+    };
+    keeps_records(&story, &active, 0, || {
+        lose_both();
+        story.lab.power_on(&standby).expect("power");
+    });
+    story.start_witness(cluster(&[]));
+    story.settled();
+    keeps_records(&story, &active, 1_000_000, || {
+        lose_both();
         story.watch(Duration::from_secs(130));
         story.start_witness(cluster(&[]));
     });
@@ -160,6 +170,27 @@ fn standby_uses_its_disk_again() {
     story.measured();
 }
 
+/// Nothing writes, so DRBD has no request that could time out.
+#[test]
+#[ignore = "long"]
+fn start_on_a_hung_disk_ends_after_disk_timeout() {
+    let impatient = cluster(&[("mount = ", "disk_timeout = \"30s\"\nmount = ")]);
+    let story = Story::sized(impatient, MEMORY_MB).up();
+    let (active, standby) = story.roles(SOON);
+    keeps_records(&story, &active, 0, || {
+        let before = story.now();
+        for node in [&standby, &active] {
+            story.kodo(&["standby", node]);
+        }
+        story.says(&active, "www: stopped", before, SOON);
+        story.lab.disk_hangs(&standby).expect("a disk");
+        story.kodo(&["online", &standby]);
+        story.says(&standby, "www: starting", before, SOON);
+        story.kodo(&["online", &active]);
+    });
+    story.measured();
+}
+
 /// DRBD asks nobody when a disk fails. The disk works again after a power loss of both nodes.
 #[test]
 #[ignore = "long"]
@@ -203,21 +234,111 @@ fn switch_is_off_for_a_minute() {
     story.measured();
 }
 
+/// Machines that are off, and can each boot this release or the previous one.
+struct Releases {
+    story: Story,
+    new: Boot,
+    old: Boot,
+    /// Each node boots what its links in this directory name.
+    links: TempDir,
+}
+
+impl Releases {
+    fn of(file: Cluster) -> Releases {
+        let links = tempfile::tempdir().expect("a directory");
+        let mut linked = read(file);
+        for (name, node) in &mut linked.nodes {
+            node.kernel = links.path().join(format!("{name}.kernel"));
+            node.initrd = links.path().join(format!("{name}.initrd"));
+            node.pvh = None;
+        }
+        let old = Boot::read(&previous_image(file)).expect("a boot.json");
+        let story = Story::dark_from(file, linked, |machines| machines.memory_mb = MEMORY_MB);
+        Releases { story, new: read(file), old, links }
+    }
+
+    fn boot(&self, node: &str, is_new: bool) {
+        self.story.lab.power_off(node).expect("power");
+        let from = &if is_new { &self.new } else { &self.old }.nodes[node];
+        for (name, target) in [("kernel", &from.kernel), ("initrd", &from.initrd)] {
+            let link = self.links.path().join(format!("{node}.{name}"));
+            let _ = std::fs::remove_file(&link);
+            std::os::unix::fs::symlink(target, link).expect("a link");
+        }
+        self.story.lab.power_on(node).expect("power");
+    }
+}
+
+/// Fails if a node that has just booted mounts the volume, though it reaches the arbiter.
+fn assert_stays_down(story: &Story, node: &str) {
+    story.volume(node, "its disk", |volume| volume["copy"] == "unsure");
+    story.status(node, "the end of its wait", SOON, |status| {
+        let has_arbiter = status["witness"]["reachable"] == true
+            || named(&status["nodes"], "node3").is_some_and(|voter| voter["role"] == "standby");
+        (has_arbiter && status["uptime_ms"].as_u64()? > 45_000).then_some(())
+    });
+    story.volume(node, "not mounted", |volume| volume["mounted"] == false);
+}
+
+/// A voter's record outlasts a power loss. The voter erases it for a node that is rolled back, because
+/// that node writes alone without a claim.
+#[test]
+#[ignore = "long"]
+fn voter_keeps_the_record_until_a_node_is_rolled_back() {
+    const VOTER: &str = r#"[[node]]
+name = "node3"
+voter = true
+state_partition = "kodo-state"
+nic = [{ role = "lan", mac = "52:54:00:00:03:01", address = ["192.168.0.20/24"] }]
+
+[[volume]]"#;
+    const WITNESS: &str = r#"[witness]
+address = "192.168.0.5"
+key = "6578616d706c6521207769746e657373206b657920666f7220746865206c6162""#;
+    let file = cluster(&[("\"witness\"", "\"quorum\""), (WITNESS, ""), ("[[volume]]", VOTER)]);
+    let releases = Releases::of(file);
+    let story = &releases.story;
+    let [writer, other, voter] = ["node1", "node2", "node3"];
+    let cut_power = || {
+        story.nodes().iter().for_each(|node| story.lab.power_off(node).expect("power"));
+    };
+    // Three machines leave little of two processors for a resync.
+    for node in [writer, other] {
+        crate::volumes::shrink_disk(story, node, 24);
+    }
+    story.nodes().iter().for_each(|node| releases.boot(node, true));
+    story.settled();
+    keeps_records(story, other, 0, || {
+        cut_power();
+        releases.boot(voter, true);
+        releases.boot(other, true);
+    });
+    releases.boot(writer, true);
+    story.settled();
+
+    cut_power();
+    releases.boot(voter, true);
+    releases.boot(writer, false);
+    assert_stays_down(story, writer);
+    let told = story.kodo(&["volume", "data", "vouch", writer, "--yes"]);
+    assert_eq!(told.code, 0, "{told:?}");
+    story.served_by(writer, SOON);
+    story.writes(writer, 1_000_000..1_000_010);
+    cut_power();
+    releases.boot(voter, true);
+    releases.boot(other, true);
+    assert_stays_down(story, other);
+    releases.story.measured();
+}
+
 /// The witness and the nodes each run either release. In each mixture one node writes alone and dies.
 /// The other one then serves nothing, also after both the witness and that node change their release.
 #[test]
 #[ignore = "long"]
 fn no_old_replica_serves_beside_the_previous_release() {
     let file = cluster(&[]);
-    let old = kodo_qemu::Boot::read(&previous_image(file)).expect("a boot.json");
-    // Each node boots what its links name.
-    let links = tempfile::tempdir().expect("a directory");
-    let link = |node: &str, file: &str| links.path().join(format!("{node}.{file}"));
-    let mut linked = read(file);
-    for (name, node) in &mut linked.nodes {
-        (node.kernel, node.initrd, node.pvh) = (link(name, "kernel"), link(name, "initrd"), None);
-    }
-    let story = Story::dark_from(file, linked, |machines| machines.memory_mb = MEMORY_MB);
+    let releases = Releases::of(file);
+    let story = &releases.story;
     let run_witness = |is_new: bool| {
         story.lab.stop_witness();
         let words = ["witness", "--hold-off", "3s", "--cluster", story.cluster_file()];
@@ -228,16 +349,6 @@ fn no_old_replica_serves_beside_the_previous_release() {
         } else {
             story.lab.start_witness(&program).expect("a witness");
         }
-    };
-    let boot = |node: &str, is_new: bool| {
-        let from = if is_new { read(file) } else { old.clone() };
-        story.lab.power_off(node).expect("power");
-        let from = &from.nodes[node];
-        for (name, target) in [("kernel", &from.kernel), ("initrd", &from.initrd)] {
-            let _ = std::fs::remove_file(link(node, name));
-            std::os::unix::fs::symlink(target, link(node, name)).expect("a link");
-        }
-        story.lab.power_on(node).expect("power");
     };
     // The releases of the witness, the node that writes alone and the other one: first, and afterwards.
     let rounds = [
@@ -250,24 +361,19 @@ fn no_old_replica_serves_beside_the_previous_release() {
     let mut kept = BTreeSet::new();
     for (base, (first, afterwards)) in (0..).step_by(10).zip(rounds) {
         run_witness(first[0]);
-        boot(writer, first[1]);
-        boot(other, first[2]);
+        releases.boot(writer, first[1]);
+        releases.boot(other, first[2]);
         story.settled();
         story.lab.power_off(other).expect("power");
         story.served_by(writer, SOON);
         kept.extend(story.writes(writer, base..base + 10));
         story.lab.power_off(writer).expect("power");
         run_witness(afterwards[0]);
-        boot(other, afterwards[1]);
-        story.volume(other, "its disk", |volume| volume["copy"] == "unsure");
-        story.status(other, "the end of its wait", SOON, |status| {
-            (status["witness"]["reachable"] == true && status["uptime_ms"].as_u64()? > 45_000)
-                .then_some(())
-        });
-        story.volume(other, "not mounted", |volume| volume["mounted"] == false);
-        boot(writer, afterwards[1]);
+        releases.boot(other, afterwards[1]);
+        assert_stays_down(story, other);
+        releases.boot(writer, afterwards[1]);
         story.served_by(writer, 2 * SOON);
         assert_eq!(story.records(writer), kept);
     }
-    story.measured();
+    releases.story.measured();
 }
