@@ -241,6 +241,12 @@ impl Engine {
         self.replica(id).is_some_and(|it| it.partner.is_some() && it.own.state != CopyState::Alone)
     }
 
+    /// Whether a replica asks to write alone, and a node may still have a timed right for it.
+    pub(super) fn waits_for_right_of(&self, node: NodeId) -> bool {
+        let mut shared = self.replicas.iter().filter(|it| it.partner == Some(node));
+        shared.any(|it| it.own.asks && it.timed.lent_at().is_some())
+    }
+
     /// Whether a group may resume with its volume still mounted. No mount then shows that the replica
     /// is current, and neither does a right while writes are frozen.
     pub(super) fn may_resume_mounted(&self, id: GroupId) -> bool {
@@ -303,7 +309,9 @@ impl Engine {
         self.schedule.set(Timer::Run, right_ends.unwrap_or_default());
         if may_write {
             // A mount succeeds only with the connection, or with permission.
-            let has_mounted = replica.is_mounting && member == Member::Running;
+            let has_mounted = replica.is_mounting
+                && member == Member::Running
+                && !replica.recorded.is_partners(self.config.me);
             replica.is_current |=
                 has_mounted || replica.own.state == CopyState::Alone || right_ends.is_some();
             if !outlasts_takeover {

@@ -146,6 +146,15 @@ impl Recorded {
         self.right.zip(self.record()).is_some_and(|((right, _), record)| record.voids(me, right))
     }
 
+    /// Whether the partner has claimed the record, and has offered no right since. Its disk may then
+    /// still have the mark, even after a resync.
+    pub(super) fn is_partners(&self, me: NodeId) -> bool {
+        self.record().is_some_and(|record| {
+            record.claimant.is_some_and(|node| node != me)
+                && self.right.is_none_or(|(right, _)| right != record.generation)
+        })
+    }
+
     /// Whether the partner has no right that the arbiter could confirm.
     pub(super) fn is_over(&self, partner: NodeId) -> bool {
         match self.lent {
