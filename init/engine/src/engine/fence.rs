@@ -30,7 +30,9 @@ impl Engine {
             return;
         }
         for node in self.outsiders().iter() {
-            if self.alive(node).is_some() || self.gone(now, node).is_some() {
+            // A new incarnation holds no group, but may have borrowed a right before it fell silent.
+            let is_harmless = |gone| gone != Gone::Restarted || !self.waits_for_right_of(node);
+            if self.alive(node).is_some() || self.gone(now, node).is_some_and(is_harmless) {
                 continue;
             }
             let (powers_off, wait) = (self.may_power_off(node), self.fence_wait(node));
