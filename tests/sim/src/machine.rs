@@ -58,6 +58,8 @@ pub(crate) struct Machine {
     pub(crate) hung: bool,
     /// An operator has told this incarnation to shut down.
     pub(crate) is_shutting_down: bool,
+    /// When its service would have ended, if it had not waited for the volume.
+    pub(crate) exit_due_at: Option<At>,
     /// PID 1 is being woken up late.
     pub(crate) napping: bool,
     /// This incarnation has been in a view with another node.
@@ -207,6 +209,7 @@ impl Machine {
             dying: false,
             hung: false,
             is_shutting_down: false,
+            exit_due_at: None,
             napping: false,
             has_met: false,
             frames: 0,
@@ -235,6 +238,7 @@ impl Machine {
         self.dying = false;
         self.hung = false;
         self.is_shutting_down = false;
+        self.exit_due_at = None;
         self.napping = false;
         self.has_met = false;
         self.deferred.clear();

@@ -52,11 +52,17 @@ impl World {
             Happening::SvcActs(_, Action::Kill(ServiceId(0))) | Happening::Exits(0, ..)
                 if self.is_blocked(id) =>
             {
+                if matches!(happening, Happening::Exits(..)) {
+                    let now = self.now();
+                    self.machines[id].exit_due_at.get_or_insert(now);
+                }
                 return self.later(id, ms(20), happening);
             }
             Happening::SvcActs(token, ref action) => return self.svc_acts(id, token, action),
             Happening::Exits(group, generation, exit) => {
-                return self.exits(id, group, generation, exit);
+                self.exits(id, group, generation, exit);
+                self.machines[id].exit_due_at.take_if(|_| group == 0);
+                return;
             }
             Happening::HookEnds(group, token, promoted) => {
                 return self.hook_ends(id, group, token, promoted);

@@ -76,7 +76,8 @@ impl Causes {
             // A mount may be overdue because its machine stood still.
             self.had(now, id, AT_ONCE, halts)
         } else if member.starts_with("web") || member == "agent" {
-            self.had(now, id, UNDER_WAY, |fault| {
+            let at = machine.exit_due_at.filter(|_| member == "web").unwrap_or(now);
+            self.had(at, id, UNDER_WAY, |fault| {
                 delays_stop(fault)
                     || matches!(
                         fault,
