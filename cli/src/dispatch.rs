@@ -52,6 +52,7 @@ fn effect(command: &Command) -> Effect {
         | Connect(_)
         | Lookup(_)
         | Processes { .. }
+        | Jobs { .. }
         | Cable(_)
         | Completions { .. } => Effect::Nothing,
         Image(_)
@@ -64,7 +65,7 @@ fn effect(command: &Command) -> Effect {
         | Man { .. } => {
             Effect::OnThisHost("Its output files may be incomplete. No node was changed.")
         }
-        Apply(_) | Disk(_) => Effect::OnTheCluster("No node was changed."),
+        Apply(_) | Rollback(_) | Disk(_) => Effect::OnTheCluster("No node was changed."),
         Drain { .. } => {
             Effect::OnTheCluster("The node may be on standby now. `kodo online NODE` undoes that.")
         }
@@ -169,6 +170,8 @@ fn carry_out(command: Command, access: &Access) -> Result<u8, Error> {
         Command::Explain { what } => explain::run(&what, access.file()),
         Command::Simulate(asked) => simulate::run(&asked, access),
         Command::Apply(asked) => apply::run(&asked, apply::Mode::Apply, access).map(drop),
+        Command::Rollback(asked) => apply::rollback::run(&asked, access),
+        Command::Jobs { json } => jobs::run(json, access),
         Command::Image(asked) => {
             image::run(&asked.args, &tools(asked.no_install)).map_err(Error::refused)
         }

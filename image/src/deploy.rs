@@ -113,9 +113,11 @@ impl Deploy {
         let index = &self.root.index;
         // An archive sets the mode of each directory that it contains.
         tree.directory("etc/kodo", 0o700);
-        for (name, bytes) in
-            [(service, encoded(&self.root)), (&index.path, self.contents[&index.id].to_vec())]
-        {
+        for (name, bytes) in [
+            (service, encoded(&self.root)),
+            (&index.path, self.contents[&index.id].to_vec()),
+            (format::KEEPS_DEPLOYS, Vec::new()),
+        ] {
             tree.file(
                 &format!("{}/{name}", &format::DIRECTORY[1..]),
                 0o600,

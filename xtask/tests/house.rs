@@ -12,7 +12,7 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ("kodo-netstack", &[]),
     ("kodo-node", &["kodo-engine", "kodo-resource", "kodo-netstack"]),
     ("kodo-settings", &["kodo-engine", "kodo-netstack"]),
-    ("kodo-sealed", &["kodo-engine", "kodo-settings"]),
+    ("kodo-sealed", &["kodo-engine", "kodo-settings", "kodo-api"]),
     (
         "kodo-processes",
         &["kodo-engine", "kodo-node", "kodo-settings", "kodo-api", "kodo-sys", "kodo-channel"],

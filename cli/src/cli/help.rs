@@ -53,6 +53,7 @@ pub(super) const TASKS: &[(&str, &[(&str, &str)])] = &[
             ),
             ("maintenance, unmanage, manage", "suspend failovers, for all groups or for one"),
             ("restart, reload, run", "restart or reload services; run a command in one"),
+            ("rollback, jobs", "undo a service's last deploy; list scheduled jobs"),
             ("backup", "list, make, restore or try backups"),
             ("volume, disk", "manage volumes; install on, replace or erase disks"),
             ("balancer, certificate", "manage real servers and certificates"),

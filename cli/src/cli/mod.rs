@@ -193,6 +193,17 @@ pub(crate) enum Command {
     /// Input and output are streamed without a terminal, and the exit status is the program's. It also
     /// works while the service cannot start. Needs the cluster key and an operator's token.
     Run(run::Arguments),
+    /// List the scheduled jobs of the running services, with their last results and next times.
+    Jobs {
+        /// Print JSON.
+        #[arg(long)]
+        json: bool,
+    },
+    /// Return a service to the version that it had before its last deploy.
+    ///
+    /// The nodes have that version, so this host needs only the cluster file and its key. A second
+    /// rollback undoes the first. The next `kodo apply` deploys this host's files again.
+    Rollback(apply::Rollback),
     /// Break a node on purpose, to see how the cluster handles it; `drill all` tests the whole cluster.
     ///
     /// Works only if the cluster file says `drills = true`. For a single drill, name exactly one node with --node.

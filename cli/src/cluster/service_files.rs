@@ -94,6 +94,13 @@ impl ServiceFiles {
         Ok(ServiceFiles(all))
     }
 
+    /// Files whose content the nodes have, and this host does not.
+    pub(crate) fn listed(listings: BTreeMap<String, Listing>) -> ServiceFiles {
+        ServiceFiles(
+            listings.into_iter().map(|(name, listing)| (name, (Vec::new(), listing))).collect(),
+        )
+    }
+
     /// Whether a node reports that it has exactly these files.
     pub(crate) fn is_on(&self, status: &Status) -> bool {
         status.active.is_some() && self.0.keys().all(|service| !self.differ_on(service, status))

@@ -23,6 +23,7 @@ pub(crate) mod halt;
 pub(crate) mod hardware;
 pub(crate) mod import;
 pub(crate) mod init;
+pub(crate) mod jobs;
 pub(crate) mod keygen;
 pub(crate) mod log;
 pub(crate) mod maintenance;

@@ -241,6 +241,7 @@ impl Change<'_> {
             })?;
         }
         let update = Update {
+            replace_deploys: false,
             image: Some(image.into()),
             served: None,
             accept_outage: false,

@@ -14,7 +14,7 @@ use kodo_api::{
 };
 
 use crate::output::table::table;
-use crate::output::text::{counted, place, printable, span, time_of_day};
+use crate::output::text::{counted, minute, place, printable, span, time_of_day};
 use crate::output::{balancers, volume};
 
 /// The most addresses that a group's row shows.
@@ -61,6 +61,10 @@ pub(crate) fn render_status(
     if !status.balancers.is_empty() {
         let _ = write!(out, "\nBALANCERS on {}\n{}", status.node, balancers::show(status));
     }
+    let versions = table(version_rows(status, detail).into_iter());
+    if !versions.is_empty() {
+        let _ = write!(out, "\nVERSIONS\n{versions}");
+    }
     let facts = facts(status, detail);
     if !facts.is_empty() {
         let _ = write!(out, "\n{facts}");
@@ -72,6 +76,43 @@ pub(crate) fn render_status(
         }
     }
     out.lines().map(|line| printable(line) + "\n").collect()
+}
+
+/// One row for each version of a service, with the nodes that have it. A brief status leaves out the
+/// services that have their image's version everywhere.
+fn version_rows(status: &Status, detail: Detail) -> Vec<Vec<String>> {
+    let mut services = BTreeMap::<_, BTreeMap<_, Vec<&str>>>::new();
+    for node in &status.nodes {
+        for (service, version) in node.versions.iter().filter(|(_, version)| !version.id.is_empty())
+        {
+            let deployed = version.deployed_at.zip(version.deployed_by.as_ref());
+            let origin = deployed.map(|(at, by)| format!("deployed {} by {by}", minute(at)));
+            services
+                .entry(service)
+                .or_default()
+                .entry((&version.id, origin))
+                .or_default()
+                .push(&node.name);
+        }
+    }
+    services.retain(|_, versions| {
+        detail == Detail::Verbose
+            || versions.len() > 1
+            || versions.keys().any(|(_, origin)| origin.is_some())
+    });
+    let mut rows = Vec::new();
+    for (service, versions) in services {
+        for ((id, origin), nodes) in versions {
+            let origin = origin.unwrap_or_else(|| "from the image".into());
+            rows.push(vec![
+                service.clone(),
+                id.clone(),
+                format!("on {}", nodes.join(", ")),
+                origin,
+            ]);
+        }
+    }
+    rows
 }
 
 fn facts(status: &Status, detail: Detail) -> String {

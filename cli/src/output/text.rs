@@ -46,6 +46,12 @@ pub(crate) fn time_of_day(ms: u64) -> String {
     format!("{}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z", time.date())
 }
 
+/// Seconds since 1970, to the minute.
+pub(crate) fn minute(seconds: u64) -> String {
+    let time = time_of_day(seconds.saturating_mul(1000)).replace('T', " ");
+    format!("{time:.16} UTC")
+}
+
 /// A duration in one unit, rounded for reading.
 pub(crate) fn span(ms: u64) -> String {
     let s = ms / 1000;

@@ -47,7 +47,7 @@ pub const HAND_OVER: Duration = Duration::from_millis(250);
 /// Time in which all nodes have switched to an update that an operator applies.
 pub const SPREADING: Duration = Duration::from_secs(5);
 /// Bytes of another node's report on its active configuration.
-pub const ACTIVE: usize = 16 * 1024;
+pub const ACTIVE: usize = 256 * 1024;
 /// Pause before the next try to bind an address.
 pub const BIND_RETRY: Duration = Duration::from_secs(1);
 /// Failed tries before the log mentions the address. An address may appear some seconds after this

@@ -539,6 +539,7 @@ fn recording_pid1(
 fn an_update_that_a_node_missed_comes_from_another_one() {
     let active = |number, page| relay::ActiveConfiguration {
         roots: Default::default(),
+        versions: Default::default(),
         file: 1,
         image: 2,
         number,

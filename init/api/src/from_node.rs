@@ -155,6 +155,7 @@ fn node(status: &status::Status, node: &status::NodeStatus, id: NodeId) -> Node 
         release: None,
         same_file: node.same_file,
         other_files: Vec::new(),
+        versions: Default::default(),
         degraded_bonds: Vec::new(),
         clock_ahead_ms: None,
         table: None,

@@ -61,11 +61,9 @@ fn whatever_the_image_has_can_be_removed_and_added_again() {
 }
 
 #[test]
-fn service_that_returns_with_another_origin_needs_an_image() {
+fn service_that_returns_with_another_origin_needs_no_image() {
     let other = gateway(&NGINX.replace("nginx", "apache"));
-    assert!(
-        lacking([&gateway(NGINX), &gateway(""), &other]).contains(&"service pages: origin".into())
-    );
+    assert_eq!(lacking([&gateway(NGINX), &gateway(""), &other]), [""; 0]);
 }
 
 #[test]

@@ -46,6 +46,13 @@ impl Hold {
         self.wanted && self.services.iter().all(|service| supervisor.is_held_down(*service))
     }
 
+    /// The service that [`Hold::advance`] would stop now.
+    pub(crate) fn next_stop(&self, supervisor: &Supervisor) -> Option<ServiceIndex> {
+        let (free, held) = self.services.split_at(self.services.len() - self.held);
+        let is_due = held.first().is_none_or(|service| supervisor.is_held_down(*service));
+        free.last().copied().filter(|_| self.wanted && is_due)
+    }
+
     /// Stops or releases the next service, once the previous one has finished stopping or starting.
     /// Returns whether it did so.
     pub(crate) fn advance(&mut self, now: Now, supervisor: &mut Supervisor) -> bool {
@@ -53,14 +60,12 @@ impl Hold {
         let is_starting = |service: &ServiceIndex| {
             matches!(supervisor.state(*service), State::Restarting | State::Recovering)
         };
-        match (self.wanted, free.last(), held.first()) {
-            (true, Some(next), later)
-                if later.is_none_or(|service| supervisor.is_held_down(*service)) =>
-            {
-                supervisor.hold(now, *next);
+        match (self.next_stop(supervisor), held.first()) {
+            (Some(next), _) => {
+                supervisor.hold(now, next);
                 self.held += 1;
             }
-            (false, earlier, Some(next)) if !earlier.is_some_and(is_starting) => {
+            (None, Some(next)) if !self.wanted && !free.last().is_some_and(is_starting) => {
                 supervisor.release(now, *next);
                 self.held -= 1;
             }
@@ -103,7 +108,15 @@ impl Node {
 
     /// Advances one volume's hold by one step. Returns false if no hold can advance.
     pub(crate) fn advance_holds(&mut self) -> bool {
-        self.holds.iter_mut().any(|hold| hold.advance(self.now, &mut self.supervisor))
+        (0..self.holds.len()).any(|at| {
+            self.holds[at].next_stop(&self.supervisor).is_none_or(|next| self.drain(next))
+                && self.holds[at].advance(self.now, &mut self.supervisor)
+        })
+    }
+
+    /// Whether a service is kept down, or is about to be: for a restart, or for its volume.
+    pub(crate) fn is_paused(&self, service: ServiceIndex) -> bool {
+        self.restarts.stops(service) || self.holds.iter().any(|hold| hold.includes(service))
     }
 
     /// Whether the services of a volume are held, and none of them has a process.

@@ -17,6 +17,7 @@ use crate::fact::{Class, Fact};
 use crate::limits;
 use crate::operator::Answer;
 use crate::status::{Name, Status};
+use crate::trial;
 use crate::update::Unfit;
 
 /// A service, by its position in the cluster file.
@@ -200,6 +201,8 @@ pub enum Input<'a> {
     /// A new cluster file, arranged by [`Config::assign_slots`] after the running one. The node keeps it
     /// until operators activate it, and answers with [`Output::Staged`].
     Stage(Token, &'a Config),
+    /// News for the trial of an update.
+    Trial(trial::News<'a>),
     /// The hardware watchdog is open, or its state has changed.
     Watchdog {
         /// Timeout that the driver granted: time from the last feeding to the reset.
@@ -259,6 +262,10 @@ pub enum Output {
     /// The staged cluster file with this hash is active from now on. Later outputs refer to its
     /// services and VIPs.
     Adopted(u64),
+    /// A task for the trial of an update.
+    Trial(trial::Task),
+    /// Let the kernel defer new connections to [`crate::Node::deferred`], and to no other service.
+    Defer,
     /// Set the kernel's gate for this VIP to pass exactly this.
     Gate(VipIndex, Passage),
     /// Give the BGP speaker [`crate::Node::routes`], with the settings of the active file. Answer with
@@ -329,6 +336,11 @@ pub struct Passage {
     pub balanced: bool,
 }
 
+impl Passage {
+    /// The neighbour of a VIP that no node serves at present. What would go to it is dropped.
+    pub const NOBODY: [u8; 6] = [0xff; 6];
+}
+
 /// An action that needs a privileged helper. Each is idempotent.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Action {
@@ -341,6 +353,10 @@ pub enum Action {
     Unbind(VipIndex),
     /// Send the balancers' newest connections to the other nodes, before a planned move of a VIP.
     Flush(VipIndex),
+    /// Wait until a service has answered its running requests.
+    Drain(ServiceId),
+    /// The same for a VIP and the services of its group. Then reset the VIP's idle connections.
+    DrainVip(VipIndex),
     /// Run a service in its cgroup. Done when the exec succeeded.
     Spawn(ServiceId, Reason),
     /// Send TERM to the main process of a service.

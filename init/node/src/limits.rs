@@ -38,6 +38,12 @@ pub const LAST_REQUESTS: kodo_engine::Now = kodo_engine::Now::from_secs(2);
 pub const ROUTERS: kodo_engine::Now = kodo_engine::Now::from_secs(2);
 /// The old node's services wait at most this long for the new node's.
 pub const LINGER: kodo_engine::Now = kodo_engine::Now::from_secs(10);
+/// Running requests get this long before their service is asked to stop for a restart or a move. New
+/// clients wait meanwhile.
+pub const DRAIN: kodo_engine::Now = LINGER;
+/// The longest time for which new clients wait while a service restarts. Linux gives up a connection
+/// after about as long.
+pub const DEFERRAL: kodo_engine::Now = kodo_engine::Now::from_secs(120);
 /// Log lines kept in the ring.
 pub const LOG_RING: usize = 1024;
 /// Log lines in one reply to the admin child.

@@ -17,6 +17,7 @@ use kodo_resource::vip::{Cue, Vip};
 use kodo_resource::volume::{self, Volume};
 
 use crate::config::{Config, Wire};
+use crate::deferral::Deferrals;
 use crate::departure::{Departure, Hindrance, PendingHalt};
 use crate::fact::{Class, EventKind};
 use crate::failure::Attempts;
@@ -32,6 +33,8 @@ use crate::planned_move::{DelayedStop, Neighbours, VipGate};
 use crate::requests::Requests;
 use crate::restart::Restarts;
 use crate::routes::Routing;
+use crate::service_set::ServiceSet;
+use crate::trial::Trial;
 use crate::update::Unfit;
 use crate::{limits, status};
 
@@ -63,11 +66,15 @@ pub struct Node {
     pub(crate) copies: [(CopyStatus, VolumeFacts); limits::VOLUMES],
     pub(crate) holds: [Hold; limits::VOLUMES],
     pub(crate) restarts: Restarts,
+    pub(crate) deferrals: Deferrals,
+    pub(crate) trial: Trial,
     /// The number of `kodo run` commands in progress for each service.
     pub(crate) runs: [u8; limits::SERVICES],
     pub(crate) attempts: [Attempts; limits::SERVICES],
     pub(crate) gates: [VipGate; limits::VIPS],
     pub(crate) delayed_stops: [Option<DelayedStop>; limits::SERVICES],
+    /// The services whose stop waits until the VIPs of their group have drained.
+    pub(crate) awaiting_drain: ServiceSet,
     pub(crate) neighbours: Neighbours,
     pub(crate) routing: Routing,
     pub(crate) meter: Meter,
@@ -113,10 +120,13 @@ impl Node {
             copies: Default::default(),
             holds: Default::default(),
             restarts: Restarts::default(),
+            deferrals: Deferrals::new(),
+            trial: Trial::default(),
             runs: [0; limits::SERVICES],
             attempts: [Attempts::default(); limits::SERVICES],
             gates: [VipGate::default(); limits::VIPS],
             delayed_stops: [None; limits::SERVICES],
+            awaiting_drain: ServiceSet::default(),
             neighbours: [[None; limits::PORTS]; kodo_engine::limits::NODES],
             routing: Routing::new(),
             meter: Meter::default(),
@@ -183,6 +193,7 @@ impl Node {
             Input::Frames(port, frames) => self.handle_frames(port, frames),
             Input::Operator(token, request) => self.request(token, request),
             Input::Stage(token, next) => self.stage(token, next),
+            Input::Trial(news) => self.handle_trial(news),
             Input::Watchdog { is_armed: false, .. } => {
                 self.engine.handle_watchdog_failure(now);
                 self.watchdog = None;
@@ -239,6 +250,13 @@ impl Node {
                     Transmit::Line(line, bytes) => Output::Serial(line, bytes),
                 });
             }
+            // A rollback comes before the next start, and a deferral before its drain.
+            if let Some(output) = self.trial.poll() {
+                return Some(output);
+            }
+            if let Some(output) = self.deferrals.poll() {
+                return Some(output);
+            }
             if let Some((token, action)) = self.requests.poll() {
                 return Some(Output::Act(token, action));
             }
@@ -256,7 +274,12 @@ impl Node {
                 if let Some(output) = self.perform(effect) {
                     return Some(output);
                 }
-            } else if !self.advance_holds() && !self.advance_restart() {
+            } else if !(self.advance_holds()
+                || self.advance_restart()
+                || self.advance_trial()
+                || self.advance_deferrals()
+                || self.end_drains())
+            {
                 // One by one, because an output is large, and a chain of options would copy it at each link.
                 for poll in [
                     Node::poll_routing,
@@ -283,6 +306,8 @@ impl Node {
             self.drill.map(|(at, _)| at),
             self.planned_moves_deadline(),
             self.departure_deadline(),
+            self.deferrals.deadline(),
+            self.trial.deadline(self.now),
         ]
         .into_iter()
         .flatten()
@@ -446,6 +471,8 @@ impl Node {
                 self.cue(*vip, Cue::Removed(result.is_ok()));
             }
             Action::Flush(vip) => self.handle_flushed(*vip),
+            Action::Drain(service) => self.deferrals.handle_drained(*service),
+            Action::DrainVip(vip) => self.handle_vip_drained(*vip),
             Action::Mount(id, reason) => {
                 self.volume_cue(*id, volume::Cue::Mounted(result.is_ok()), *reason);
             }

@@ -6,7 +6,7 @@ use core::fmt::{self, Write as _};
 
 use heapless::String;
 use kodo_engine::surface::{Ack, Command, Refusal, Report};
-use kodo_engine::{Config, GroupId, MoveBlocker, NodeId, NodeSet};
+use kodo_engine::{Config, GroupId, MoveBlocker, NodeId, NodeSet, Now};
 use kodo_resource::service::{NoRestart, ServiceIndex, State};
 
 use crate::config::Target;
@@ -114,20 +114,37 @@ impl Node {
         self.answer = Some((token, Answer(answer)));
     }
 
+    /// Sets or clears a mark, which all nodes learn and store. Drain [`Node::poll`] afterwards.
+    ///
+    /// # Errors
+    /// If there is no room for it, or this node is not a member.
+    pub fn set_mark(&mut self, now: Now, mark: u32, is_set: bool) -> Result<(), Refusal> {
+        self.now = self.now.max(now);
+        if self.engine.marks().any(|known| known == mark) == is_set {
+            return Ok(());
+        }
+        self.engine.handle_command(self.now, Command::Mark(mark, is_set)).map(drop)
+    }
+
     fn restart(&mut self, name: &str) -> Result<(), Refused> {
         let found = self.supervisor.services().find(|(_, config, _)| config.name == name);
         let (service, ..) = found.ok_or(Refused::NothingToRestart)?;
-        self.supervisor.restart(self.now, service).map_err(|why| match why {
+        self.supervisor.may_restart(service).map_err(|why| match why {
             NoRestart::NotRunning => Refused::NothingToRestart,
             NoRestart::Promoted => Refused::Promoted,
         })?;
-        // Report the restart of a promotable instance to the engine. Otherwise the group that
-        // promotes it could move here meanwhile, and be banned for a failed promotion.
+        self.deferrals.order_restart(service);
+        self.report_restart(service);
+        Ok(())
+    }
+
+    /// Reports the restart of a promotable instance to the engine, which ends its role without a failure.
+    /// Otherwise the group that promotes it could move here meanwhile, and be banned for a failed promotion.
+    pub(crate) fn report_restart(&mut self, service: ServiceIndex) {
         if self.resource_of(Target::Role(ServiceId(service.0))).is_some() {
             self.restarting |= 1 << service.0;
             self.report(self.service_resource(ServiceId(service.0)), Report::Restarting);
         }
-        Ok(())
     }
 
     /// Reports to the engine one instance that runs again after a deliberate restart. Returns false
@@ -138,6 +155,7 @@ impl Node {
         let is_back = |service: &u8| {
             self.restarting & 1 << service != 0
                 && self.supervisor.state(ServiceIndex(*service)) == State::Running
+                && !self.deferrals.has_order(ServiceIndex(*service))
         };
         let Some(service) = services.find(is_back) else { return false };
         self.restarting &= !(1 << service);

@@ -12,8 +12,11 @@
 //! - With balancers or tracked forwarding, the VIP counts as stopped only when the other nodes have its newest connections.
 //! - If the group returns meanwhile, its services are not stopped at all.
 //!
-//! None of this applies across a router, to guarded groups, or to services that learn of their promotion: two of
-//! them must never run at once. Nor does it apply with NAT, or if a service has a balancer's port: the
+//! Guarded groups, and those with a volume or with services that learn of their promotion, must never run
+//! on two nodes at once. Their VIP *drains* instead: it keeps its connections, and answers no new client, who
+//! tries again. The services stop when the running requests are answered, or after [`limits::DRAIN`].
+//!
+//! Nothing is shared across a router, with NAT, or if a service has a balancer's port: the
 //! gate tells a balancer's connections by the absence of any socket. The engine decides who holds a
 //! group. The hardware addresses of other nodes come from their heartbeats.
 
@@ -42,6 +45,8 @@ pub(crate) struct VipGate {
     balanced: bool,
     /// Its stop waits for [`Action::Flush`].
     flushing: bool,
+    /// Its [`Action::DrainVip`] has no answer yet.
+    draining: bool,
     /// The latest value that PID 1 got.
     passage: Passage,
 }
@@ -60,7 +65,12 @@ pub(crate) struct DelayedStop {
 impl VipGate {
     /// Closes the gate and forgets the other nodes: the VIP is another one now.
     pub(crate) fn reset(&mut self) {
-        *self = VipGate { passage: self.passage, ..VipGate::default() };
+        *self = VipGate { passage: self.passage, draining: self.draining, ..VipGate::default() };
+    }
+
+    /// Whether it passes the connections that end here, while no node takes new ones.
+    fn is_unserved(&self) -> bool {
+        matches!(self.shared, Some((Passage::NOBODY, _)))
     }
 }
 
@@ -116,6 +126,8 @@ impl Node {
         if is_move && self.is_anycast(index) {
             // It serves until the routers have heard of the withdrawal.
             self.gates[n].shared = Some(([0; 6], self.now + limits::HAND_OVER));
+        } else if is_move && self.drains_vip(index) {
+            self.begin_drain(index);
         } else if !is_move || is_inherited {
             self.gates[n].shared = None;
         }
@@ -131,6 +143,62 @@ impl Node {
         } else if !core::mem::replace(&mut self.gates[n].flushing, true) {
             self.requests.ask(Action::Flush(index), self.now + limits::FLUSH);
         }
+    }
+
+    /// Whether a planned move drains a VIP, because no other node can take its clients yet.
+    fn drains_vip(&self, index: VipIndex) -> bool {
+        let group = self.group_of(self.vip_resource(index));
+        self.gate
+            && group.is_some_and(|group| {
+                !self.may_overlap(group)
+                    && (self.config.balanced | self.config.port_shared) & 1 << group.0 == 0
+                    && self.services_of(group).next().is_some()
+            })
+    }
+
+    fn begin_drain(&mut self, index: VipIndex) {
+        let gate = &mut self.gates[usize::from(index.0)];
+        gate.shared = Some((Passage::NOBODY, self.now + limits::HAND_OVER));
+        if !core::mem::replace(&mut gate.draining, true) {
+            self.requests.ask(Action::DrainVip(index), self.now + limits::DRAIN);
+        }
+        // After a reload, a proxy asks its clients to close their connections.
+        for service in (0..).map(ServiceIndex).take(self.config.supervisor.services.len()) {
+            if self.config.is_proxy(service) {
+                self.supervisor.reload(service);
+            }
+        }
+    }
+
+    pub(crate) fn handle_vip_drained(&mut self, index: VipIndex) {
+        self.gates[usize::from(index.0)].draining = false;
+    }
+
+    /// The services in the group of a VIP.
+    pub fn services_behind(&self, index: VipIndex) -> impl Iterator<Item = ServiceId> {
+        let group = self.group_of(self.vip_resource(index));
+        group.into_iter().flat_map(|group| self.services_of(group)).map(|at| ServiceId(at.0))
+    }
+
+    /// Whether the group of a service has a VIP that drains. That ends at once if the node must give way.
+    fn awaits_drain(&self, service: ServiceId) -> bool {
+        let drains = |member: &ResourceId| {
+            let gate = self.target(*member).vip().map(|vip| &self.gates[usize::from(vip.0)]);
+            gate.is_some_and(|gate| gate.draining && gate.is_unserved())
+        };
+        self.group_of(self.service_resource(service)).is_some_and(|group| {
+            !self.engine.is_yielding(group)
+                && self.config.engine.groups[group.index()].members.iter().any(drains)
+        })
+    }
+
+    /// Stops a service whose clients have drained. Returns whether there was one.
+    pub(crate) fn end_drains(&mut self) -> bool {
+        let due = self.awaiting_drain.iter().find(|at| !self.awaits_drain(ServiceId(at.0)));
+        let Some(service) = due else { return false };
+        self.awaiting_drain.remove(service);
+        self.supervisor.stop(self.now, service);
+        true
     }
 
     /// Releases a VIP that was waiting for its connections to be copied to the other nodes. Called
@@ -151,6 +219,9 @@ impl Node {
 
     /// Stops a service: at once, or when its clients no longer need it.
     pub(crate) fn leave_service(&mut self, service: ServiceId, reason: Reason) {
+        if self.awaits_drain(service) {
+            return self.awaiting_drain.insert(ServiceIndex(service.0));
+        }
         match self.clients_of(service).filter(|_| is_planned(reason)) {
             Some(group) => {
                 self.delayed_stops[usize::from(service.0)] =
@@ -166,7 +237,9 @@ impl Node {
             .map(|target| self.resource_of(target));
         let serves = |member: &ResourceId| own.contains(&Some(*member));
         let aside = |member: &ResourceId| match self.target(*member) {
-            Target::Vip(index) => self.vips[usize::from(index.0)] == Vip::Aside,
+            Target::Vip(VipIndex(n)) => {
+                self.vips[usize::from(n)] == Vip::Aside && !self.gates[usize::from(n)].is_unserved()
+            }
             _ => false,
         };
         // A role or VIP before the service stops after it. The group's release would wait for both.
@@ -218,8 +291,10 @@ impl Node {
             let gate = &mut self.gates[usize::from(index.0)];
             // The previous holder stays the neighbour until there is a new one.
             gate.holder = holder.or(gate.holder);
-            let over =
-                |until: Now| until <= self.now || group.is_none() || unserved.contains(&group);
+            let is_replaced = gate.is_unserved() && holder.is_some();
+            let over = |until: Now| {
+                until <= self.now || group.is_none() || unserved.contains(&group) || is_replaced
+            };
             if gate.shared.take_if(|(_, until)| over(*until)).is_some() {
                 // A node that hands the group back still needs its frames returned.
                 gate.holder = gate.holder.filter(|_| holder.is_some() || is_due_here);

@@ -1,72 +1,39 @@
-//! Restarts services for another version, and judges a version that is on trial.
+//! Restarts services for another version.
 //!
 //! One group restarts at a time, from its first outdated service on. An instance of a clone first hands
-//! its clients to another node. A failure during a trial is hidden from the engine, so it causes no
-//! failover: the services restart once more, and PID 1 gives them their previous version.
+//! its clients to another node.
 
 use core::mem;
 
 use kodo_engine::surface::{Command, Report, RunState};
 use kodo_engine::{GroupId, NodeId, Now, ResourceId};
-use kodo_resource::service::{Config, ServiceConfig, ServiceIndex, State};
+use kodo_resource::service::{ServiceIndex, State};
 
 use crate::config::Target;
-use crate::failure::Failure;
 use crate::hold::Hold;
-use crate::io::{ProbeError, ServiceId};
+use crate::io::ServiceId;
 use crate::limits;
 use crate::node::Node;
+use crate::service_set::ServiceSet;
 
-/// A version must run for this long, and then pass a health check.
-const WATCH: Now = Now::from_secs(5);
 /// Time before each attempt to move a role. In it, a restart on another node becomes known.
 const MOVE_PAUSE: Now = Now::from_secs(2);
 
 /// Time between the restarts of a clone's instances, unless `kodo apply` takes them in turn.
 const STAGGER: Now = Now::from_secs(20);
 
-/// The result of a trial.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Tried {
-    /// All its services are healthy.
-    Passed,
-    /// A service has not started, or has failed.
-    Failed(ServiceId, Failure),
-    /// A running service has failed a health check.
-    Unhealthy(ServiceId, ProbeError),
-    /// Its services were stopped for another reason.
-    Interrupted,
-}
-
-/// Why a trial does not begin.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Untried {
-    /// The group does not run here, or is unhealthy already.
-    NotRunning,
-    /// The group is unmanaged, or the cluster in maintenance.
-    Unmanaged,
-    /// Another restart is under way.
-    Busy,
-}
-
-/// The state of restarts and trials. Each `u128` is a set with one bit for each service.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Restarts {
     /// The services that must restart to get another version.
-    outdated: u128,
+    outdated: ServiceSet,
     current: Option<Restart>,
-    /// The services of the current trial.
-    on_trial: u128,
-    /// The services on trial that have yet to pass their final health check.
-    unproven: u128,
-    verdict: Option<Tried>,
 }
 
 #[derive(Clone, Debug)]
 struct Restart {
     /// Identifies the group by a member, because the group's id may change with the cluster file.
     member: ResourceId,
-    /// The services to restart. Empty if only a health check is on trial.
+    /// The services to restart.
     hold: Hold,
     phase: Phase,
     /// The operator's preferred node for the role. Moving the role overwrites that setting, so it
@@ -91,157 +58,89 @@ enum Phase {
     },
     Stopping,
     Starting,
-    Watching {
-        until: Now,
-    },
-}
-
-fn bit(service: ServiceIndex) -> u128 {
-    1 << service.0
-}
-
-/// Iterates over the services in a bit set.
-fn each(mut set: u128) -> impl Iterator<Item = ServiceIndex> {
-    core::iter::from_fn(move || {
-        let first = u8::try_from(set.trailing_zeros()).ok()?;
-        set &= set.checked_sub(1)?;
-        Some(ServiceIndex(first))
-    })
+    /// The services run. An instance is not promoted while a trial judges it.
+    Running,
 }
 
 impl Restarts {
     pub(crate) fn handle_spawn(&mut self, service: ServiceIndex) {
-        self.outdated &= !bit(service);
-    }
-
-    pub(crate) fn handle_healthy(&mut self, now: Now, service: ServiceIndex) {
-        if matches!(self.current, Some(Restart { phase: Phase::Watching { until }, .. }) if now >= until)
-        {
-            self.unproven &= !bit(service);
-        }
-    }
-
-    pub(crate) fn is_on_trial(&self, service: ServiceIndex) -> bool {
-        self.on_trial & bit(service) != 0 && self.outdated & bit(service) == 0
+        self.outdated.remove(service);
     }
 
     pub(crate) fn stops(&self, service: ServiceIndex) -> bool {
         self.current.as_ref().is_some_and(|restart| restart.hold.includes(service))
     }
-
-    fn conclude(&mut self, verdict: Tried) {
-        if mem::take(&mut self.on_trial) != 0 {
-            self.verdict = Some(verdict);
-        }
-    }
-
-    /// Ends a trial, and restarts the services that have begun to run its version.
-    pub(crate) fn roll_back(&mut self, now: Now, verdict: Tried) {
-        if self.on_trial != 0
-            && let Some(restart) =
-                self.current.as_mut().filter(|restart| !restart.hold.services().is_empty())
-            && matches!(restart.phase, Phase::Starting | Phase::Watching { .. })
-        {
-            restart.phase = Phase::HandOver { move_at: Now::MAX, until: now };
-        }
-        self.conclude(verdict);
-    }
 }
 
-/// After each of these calls, drain [`Node::poll`].
 impl Node {
     /// Marks a service as outdated, so that it restarts as soon as that is allowed. Returns false,
-    /// and does nothing, if the service is stopped.
+    /// and does nothing, if the service is stopped. Drain [`Node::poll`] afterwards.
     pub fn outdate(&mut self, service: ServiceId) -> bool {
         let runs = self.supervisor.state(ServiceIndex(service.0)) != State::Stopped;
-        self.restarts.outdated |= u128::from(runs) << service.0;
+        self.restarts.outdated.extend(runs.then_some(ServiceIndex(service.0)));
         runs
     }
 
-    /// Begins a trial of services of one group. Each entry has a service, its new settings, and
-    /// whether it must restart.
-    ///
-    /// # Errors
-    /// If the trial cannot begin. Nothing has changed in that case.
-    pub fn begin_trial(
-        &mut self,
-        services: &[(ServiceId, &ServiceConfig, bool)],
-    ) -> Result<(), Untried> {
-        let member = services.first().and_then(|(id, ..)| self.resource_of(Target::Service(*id)));
-        let group = member.and_then(|member| self.group_of(member)).ok_or(Untried::NotRunning)?;
-        let is_valid = |(id, config, _): &(ServiceId, &ServiceConfig, bool)| {
-            let alone = Config { services: [(*config).clone()].into() };
-            self.services_of(group).any(|service| service.0 == id.0) && alone.fault().is_none()
-        };
-        let runs = |service| self.supervisor.state(service) == State::Running;
-        if self.is_deploying() || self.has_hold(group) {
-            return Err(Untried::Busy);
-        } else if !self.is_managed(group) && services.iter().any(|(.., restarts)| *restarts) {
-            return Err(Untried::Unmanaged);
-        } else if !services.iter().all(is_valid) || !self.services_of(group).all(runs) {
-            return Err(Untried::NotRunning);
-        }
-        for (id, config, restarts) in services {
-            self.supervisor.configure(self.now, ServiceIndex(id.0), config);
-            self.restarts.on_trial |= 1 << id.0;
-            self.restarts.outdated |= u128::from(*restarts) << id.0;
-        }
-        let restart = self.plan_restart(group);
-        self.restarts.on_trial |= restart.hold.services().iter().copied().map(bit).sum::<u128>();
-        let is_checked = |service: &ServiceIndex| self.supervisor.config(*service).probe.is_some();
-        self.restarts.unproven = each(self.restarts.on_trial).filter(is_checked).map(bit).sum();
-        self.restarts.current = Some(restart);
-        Ok(())
-    }
-
-    /// Gives up a trial, and returns all services to the settings of the active cluster file.
-    pub fn end_trials(&mut self) {
-        let on_trial = self.restarts.on_trial;
-        let is_untouched = |restart: &mut Restart| {
-            on_trial != 0
-                && matches!(restart.phase, Phase::HandOver { .. } | Phase::Draining { .. })
-        };
-        if let Some(restart) = self.restarts.current.take_if(is_untouched) {
-            self.restarts.outdated &= !on_trial;
-            self.end_restart(restart);
-        }
-        self.restarts.roll_back(self.now, Tried::Interrupted);
-        self.restarts.verdict = None;
-        self.supervisor.adopt(self.now, &self.config.supervisor, 0);
-    }
-
-    /// Returns the result of the latest trial. Each result is returned only once.
-    pub fn poll_trial(&mut self) -> Option<Tried> {
-        self.restarts.verdict.take()
-    }
-
-    /// Whether a restart or a trial is under way.
+    /// Whether a restart is under way or due.
     #[must_use]
     pub fn is_deploying(&self) -> bool {
-        self.restarts.current.is_some()
+        self.restarts.current.is_some() || !self.restarts.outdated.is_empty()
     }
-}
 
-impl Node {
+    /// Whether a restart of this group would have to wait for another one.
+    pub(crate) fn is_restarting_any(&self, group: GroupId) -> bool {
+        self.restarts.current.is_some() || self.has_hold(group)
+    }
+
+    /// Begins to restart the `outdated` services of a group, without waiting for other nodes. Returns
+    /// all services that restart.
+    pub(crate) fn restart_for_trial(&mut self, group: GroupId, outdated: ServiceSet) -> ServiceSet {
+        self.restarts.outdated.extend(outdated.iter());
+        let restart = self.restarts.current.insert(self.plan_restart(group));
+        restart.hold.services().iter().copied().collect()
+    }
+
+    /// Whether the services of the present restart run again.
+    pub(crate) fn has_restarted(&self) -> bool {
+        self.restarts.current.as_ref().is_none_or(|restart| restart.phase == Phase::Running)
+    }
+
+    /// Cancels the restart of the `tried` services, or begins it again if one has `started`.
+    pub(crate) fn reverse_restart(&mut self, tried: ServiceSet, started: ServiceSet) {
+        let is_tried = |restart: &mut Restart| {
+            restart.hold.services().iter().any(|service| tried.contains(*service))
+        };
+        let Some(mut restart) = self.restarts.current.take_if(is_tried) else { return };
+        if matches!(restart.phase, Phase::HandOver { .. } | Phase::Draining { .. }) {
+            tried.iter().for_each(|service| self.restarts.outdated.remove(service));
+            return self.end_restart(restart);
+        }
+        if restart.hold.services().iter().any(|service| started.contains(*service)) {
+            restart.phase = Phase::HandOver { move_at: Now::MAX, until: self.now };
+        }
+        self.restarts.current = Some(restart);
+    }
+
     /// Advances the current restart by one step, or begins the next. Returns whether it made
     /// progress.
     pub(crate) fn advance_restart(&mut self) -> bool {
         let Some(mut restart) = self.restarts.current.take() else { return self.begin_restart() };
-        let has_left = |service| {
+        let has_left = |service: &ServiceIndex| {
             matches!(
-                self.supervisor.state(service),
+                self.supervisor.state(*service),
                 State::Stopping | State::Stopped | State::StopFailed
             )
         };
-        let group =
-            self.group_of(restart.member).filter(|_| !each(self.restarts.on_trial).any(has_left));
+        let is_left = restart.hold.services().iter().any(has_left);
+        let group = self.group_of(restart.member).filter(|_| !is_left);
         let Some(next) = group.and_then(|group| self.next_phase(&mut restart, group)) else {
             self.end_restart(restart);
             return true;
         };
         restart.hold.wanted = next == Phase::Stopping;
         let has_advanced = mem::replace(&mut restart.phase, next) != next
-            || restart.hold.advance(self.now, &mut self.supervisor);
+            || (restart.hold.next_stop(&self.supervisor).is_none_or(|next| self.drain(next))
+                && restart.hold.advance(self.now, &mut self.supervisor));
         self.restarts.current = Some(restart);
         has_advanced
     }
@@ -258,9 +157,8 @@ impl Node {
 
     /// Whether new clients of a clone should go to other nodes, because the instance here restarts.
     pub(crate) fn drains(&self, group: GroupId) -> bool {
-        let restart = self.restarts.current.as_ref().filter(|restart| {
-            !restart.hold.services().is_empty() && !matches!(restart.phase, Phase::Queued { .. })
-        });
+        let restart = self.restarts.current.as_ref();
+        let restart = restart.filter(|restart| !matches!(restart.phase, Phase::Queued { .. }));
         restart.is_some_and(|restart| self.group_of(restart.member) == Some(group))
             && self.runs_elsewhere(group)
     }
@@ -268,10 +166,10 @@ impl Node {
     /// Begins to restart the first group that has an outdated service and may restart now. Returns
     /// whether there was such a group.
     fn begin_restart(&mut self) -> bool {
-        for service in each(self.restarts.outdated) {
+        for service in self.restarts.outdated.iter() {
             let group = self.group_of(self.service_resource(ServiceId(service.0)));
             match group.filter(|_| self.supervisor.state(service) != State::Stopped) {
-                None => self.restarts.outdated &= !bit(service),
+                None => self.restarts.outdated.remove(service),
                 Some(group) if !self.is_managed(group) || self.has_hold(group) => {}
                 Some(group) => {
                     let mut restart = self.plan_restart(group);
@@ -295,19 +193,16 @@ impl Node {
     fn plan_restart(&self, group: GroupId) -> Restart {
         let mut follows_outdated = false;
         let hold = Hold::of(self.services_of(group).filter(|service| {
-            let is_outdated = self.restarts.outdated & bit(*service) != 0;
+            let is_outdated = self.restarts.outdated.contains(*service);
             follows_outdated |= is_outdated && !self.config.is_backup(*service);
             is_outdated || (follows_outdated && !self.config.is_proxy(*service))
         }));
         // Another instance may have to restart first, and then the role has to move.
         let configs = self.services_of(group).map(|service| self.supervisor.config(service));
         let longest: Now = configs.map(|config| config.stop_bound() + config.start_bound()).sum();
-        let phase = match hold.services() {
-            [] => Phase::Starting,
-            _ => Phase::HandOver {
-                move_at: self.now + MOVE_PAUSE,
-                until: self.now + longest + limits::HAND_OVER,
-            },
+        let phase = Phase::HandOver {
+            move_at: self.now + MOVE_PAUSE,
+            until: self.now + longest + limits::HAND_OVER,
         };
         Restart {
             member: self.config.engine.groups[group.index()].members[0],
@@ -363,18 +258,18 @@ impl Node {
                 }
             },
             Phase::Draining { until } if now >= until && role_here.is_none() => Phase::Stopping,
-            Phase::Stopping if restart.hold.is_down(&self.supervisor) => Phase::Starting,
+            Phase::Stopping
+                if restart.hold.is_down(&self.supervisor) && !self.trial.is_undoing() =>
+            {
+                Phase::Starting
+            }
             Phase::Starting
                 if restart.hold.is_over() && !restart.hold.services().iter().any(is_starting) =>
             {
-                Phase::Watching { until: now + WATCH }
+                Phase::Running
             }
-            Phase::Watching { .. } if self.restarts.on_trial == 0 => return None,
-            Phase::Watching { until } if now >= until && self.restarts.unproven == 0 => {
-                self.restarts.conclude(Tried::Passed);
-                return None;
-            }
-            Phase::Watching { .. } => {
+            Phase::Running if !self.trial.is_judging() => return None,
+            Phase::Running => {
                 // If no node has the role, allow this instance to be promoted despite its trial.
                 if let Some((instance, role)) = promoter
                     && role_here.is_none()
@@ -389,7 +284,6 @@ impl Node {
     }
 
     fn end_restart(&mut self, Restart { member, hold, preferred, .. }: Restart) {
-        self.restarts.conclude(Tried::Interrupted);
         hold.abandon(self.now, &mut self.supervisor);
         let Some((instance, role)) = self.group_of(member).and_then(|group| self.promoter(group))
         else {
@@ -411,11 +305,11 @@ impl Node {
         })
     }
 
-    fn runs_elsewhere(&self, group: GroupId) -> bool {
+    pub(crate) fn runs_elsewhere(&self, group: GroupId) -> bool {
         !self.engine.runs_on(group).without(self.config.engine.me).is_empty()
     }
 
-    fn is_managed(&self, group: GroupId) -> bool {
+    pub(crate) fn is_managed(&self, group: GroupId) -> bool {
         let mut groups = self.promoter(group).map(|(_, role)| role).into_iter().chain([group]);
         !self.engine.maintenance() && groups.all(|group| self.engine.managed(group))
     }

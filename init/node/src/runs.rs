@@ -15,9 +15,11 @@ use crate::node::Node;
 /// What may run in a service's root on this node. Each variant also allows what earlier ones do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub enum Presence {
-    /// Nothing may run in its root: its group is elsewhere, it gets another version, or an import or export needs the volume.
+    /// Nothing may run in its root: its group is elsewhere.
     #[default]
     Absent,
+    /// The same while it gets another version, or an import or export needs the volume. Its jobs wait.
+    Paused,
     /// Commands may run. Another node's instance has the jobs.
     Standby,
     /// Running jobs may continue, but the service is not ready.
@@ -34,11 +36,10 @@ impl Node {
         let is_unpromoted = |role| self.engine.resource(role) != RunState::Started;
         match self.supervisor.state(index) {
             State::Stopped | State::Stopping | State::StopFailed => Presence::Absent,
-            _ if self.restarts.stops(index) => Presence::Absent,
-            _ if self.holds.iter().any(|hold| hold.includes(index)) => Presence::Absent,
             _ if self.resource_of(Target::Role(service)).is_some_and(is_unpromoted) => {
-                Presence::Standby
+                if self.is_paused(index) { Presence::Absent } else { Presence::Standby }
             }
+            _ if self.is_paused(index) => Presence::Paused,
             State::Running => Presence::Active,
             State::Starting | State::Recovering | State::Restarting => Presence::Down,
         }

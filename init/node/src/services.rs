@@ -15,7 +15,6 @@ use crate::fact::{Class, EventKind};
 use crate::failure::Failure;
 use crate::io::{Action, Exit, Finding, Output, ProbeError, ServiceId, Token};
 use crate::node::Node;
-use crate::restart::Tried;
 use crate::words::Found;
 
 /// All reasons, by their codes. The supervisor passes the code of a reason on unread.
@@ -58,6 +57,8 @@ impl Node {
             | Action::Rebind(..)
             | Action::Unbind(_)
             | Action::Flush(_)
+            | Action::Drain(_)
+            | Action::DrainVip(_)
             | Action::Mount(..)
             | Action::Unmount(..) => return,
         };
@@ -106,17 +107,7 @@ impl Node {
             let text = format_args!("service {name}: health check failed: {error}");
             self.log.write(self.now, Class::WARN, text);
         }
-        let is_judged =
-            self.supervisor.state(index) == State::Running && self.restarts.is_on_trial(index);
-        match result {
-            Ok(_) => self.restarts.handle_healthy(self.now, index),
-            Err(error) if is_judged && probed == Probed::Bad => {
-                return self
-                    .restarts
-                    .roll_back(self.now, Tried::Unhealthy(ServiceId(index.0), error));
-            }
-            Err(_) => {}
-        }
+        self.judge_check(ServiceId(index.0), result.map(drop));
         self.supervisor.handle_probed(self.now, index, probed);
         if let Ok(promotion) = result {
             let resource = self.service_resource(ServiceId(index.0));
@@ -163,12 +154,13 @@ impl Node {
             self.attempts[usize::from(index.0)].handle_ready();
         }
         if let Event::Failed(index, why) | Event::Parked { service: index, why, .. } = event {
-            if self.restarts.is_on_trial(index) {
+            if self.trial.hides(index) {
                 let failure = self.log_failure(index, "failed its trial", why);
-                return self
-                    .restarts
-                    .roll_back(self.now, Tried::Failed(ServiceId(index.0), failure));
+                self.drain(index);
+                self.report_restart(index);
+                return self.fail_trial(ServiceId(index.0), failure);
             }
+            self.deferrals.end(index);
             self.abandon_restart_of(index);
         }
         let (target, report) = match event {
@@ -210,6 +202,7 @@ impl Node {
         if let Wanted::Spawn(index, _) = action {
             self.attempts[usize::from(index.0)].handle_spawn();
             self.restarts.handle_spawn(index);
+            self.trial.handle_spawn(index);
             self.probes[usize::from(index.0)] = None;
         }
         let (action, patience) = match action {
@@ -258,8 +251,9 @@ impl Node {
     /// Whether a resource is a service that is down for a restart in place.
     pub(crate) fn is_restarting(&self, resource: ResourceId) -> bool {
         let Target::Service(service) = self.target(resource) else { return false };
-        let state = self.supervisor.state(ServiceIndex(service.0));
-        matches!(state, State::Recovering | State::Restarting)
+        let service = ServiceIndex(service.0);
+        matches!(self.supervisor.state(service), State::Recovering | State::Restarting)
+            || self.deferrals.has_order(service)
     }
 
     pub(crate) fn service_resource(&self, service: ServiceId) -> ResourceId {

@@ -31,6 +31,10 @@ impl Action {
             Action::Rebind(vip, _) => write!(f, "changing VIP {}", addresses(vip)),
             Action::Unbind(vip) => write!(f, "removing VIP {}", addresses(vip)),
             Action::Flush(vip) => write!(f, "sending the connections of VIP {}", addresses(vip)),
+            Action::Drain(id) => write!(f, "waiting for the requests of service {}", service(id)),
+            Action::DrainVip(vip) => {
+                write!(f, "waiting for the requests of VIP {}", addresses(vip))
+            }
             Action::Spawn(id, _) => write!(f, "starting service {}", service(id)),
             Action::Terminate(id) => write!(f, "terminating service {}", service(id)),
             Action::Kill(id) => write!(f, "killing service {}", service(id)),

@@ -25,6 +25,12 @@ const FIRST_ID: u32 = kodo_settings::service::ID_MAX + 100;
 /// The user of jailed processes.
 const NOBODY: u32 = 65534;
 
+/// The user and group of a process that has its own.
+#[must_use]
+pub fn user(process: Process) -> u32 {
+    FIRST_ID + process as u32
+}
+
 /// What only the parent knows of a process.
 #[derive(Debug, Default)]
 pub struct Place<'a> {
@@ -46,15 +52,12 @@ pub fn start(process: Process, channel: &impl AsFd, place: Place<'_>) -> Result<
     let mut opened = Vec::from_iter(kernel_log.map(|log| (2, log.into())));
     let (mut home, mut program) = (Home::Ours, Path::new(spec.program));
     if let Privileges::User(Network::Echo, _) = spec.privileges {
-        fs::write(
-            "/proc/sys/net/ipv4/ping_group_range",
-            format!("{0} {0}", FIRST_ID + process as u32),
-        )?;
+        fs::write("/proc/sys/net/ipv4/ping_group_range", format!("{0} {0}", user(process)))?;
     }
     let confinement = match (spec.privileges, spec.limits(), place.owner) {
         (Privileges::Root | Privileges::Jailed, ..) => None,
         (Privileges::User(network, reads), Some(limits), _) => Some(Confinement {
-            identity: Identity::alone(FIRST_ID + process as u32),
+            identity: Identity::alone(user(process)),
             low_ports: network == Network::LowPorts,
             network_admin: network == Network::Admin,
             foreign_files: false,

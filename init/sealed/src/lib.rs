@@ -11,6 +11,7 @@ pub mod bundle;
 pub mod cipher;
 pub mod disks;
 pub mod files;
+pub mod history;
 pub mod manifest;
 pub mod root;
 pub mod run;

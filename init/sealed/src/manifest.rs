@@ -11,6 +11,7 @@ use super::bundle::{Bundle, NONCE, TooLarge, Unopened};
 use super::seal::Kind;
 use super::{LARGEST, Update};
 use crate::files::Listing;
+use crate::history::History;
 use crate::root::Roots;
 
 const SEALED: Kind = Kind { magic: b"kodo file 3\0", purpose: b"kodo file 3", largest: LARGEST };
@@ -37,6 +38,29 @@ pub struct Manifest {
     /// from those of its image.
     #[serde(skip)]
     pub roots: Roots,
+    /// In an operator's update, only when it began. Nodes add the deploys.
+    #[serde(skip)]
+    pub history: History,
+}
+
+impl Manifest {
+    /// The form that is encoded, with the history among the listings.
+    fn packed(&self) -> Manifest {
+        let mut packed = self.clone();
+        self.history.add_to(&mut packed.listings);
+        packed
+    }
+
+    /// Opens what [`AnyUpdate::keep`] has sealed for any image.
+    ///
+    /// # Errors
+    /// If it has another key or form.
+    pub fn kept_for_any_image(sealed: Vec<u8>, keys: &[Key]) -> Result<Manifest, Unopened> {
+        match sealed.starts_with(KEPT_ROOTS.magic) {
+            true => KEPT_ROOTS.open_any(keys, sealed).map(|(_, both)| with_roots(both)),
+            false => KEPT.open_any(keys, sealed).map(|(_, manifest)| unpacked(manifest)),
+        }
+    }
 }
 
 /// An update in either form.
@@ -58,9 +82,9 @@ impl AnyUpdate {
         match self {
             AnyUpdate::Inline(update) => update.seal(key, old, nonce),
             AnyUpdate::Listed(manifest) if !manifest.roots.is_empty() => {
-                SEALED_ROOTS.seal(key, old, nonce, &(manifest, &manifest.roots))
+                SEALED_ROOTS.seal(key, old, nonce, &(manifest.packed(), &manifest.roots))
             }
-            AnyUpdate::Listed(manifest) => SEALED.seal(key, old, nonce, manifest),
+            AnyUpdate::Listed(manifest) => SEALED.seal(key, old, nonce, &manifest.packed()),
         }
     }
 
@@ -70,10 +94,10 @@ impl AnyUpdate {
     /// Why this node refuses it.
     pub fn open(sealed: Vec<u8>, keys: &[Key], running: u64) -> Result<AnyUpdate, Unopened> {
         if sealed.starts_with(SEALED_ROOTS.magic) {
-            return SEALED_ROOTS.open(keys, running, sealed).map(with_roots);
+            return SEALED_ROOTS.open(keys, running, sealed).map(with_roots).map(AnyUpdate::Listed);
         }
         match sealed.starts_with(SEALED.magic) {
-            true => SEALED.open(keys, running, sealed).map(AnyUpdate::Listed),
+            true => SEALED.open(keys, running, sealed).map(unpacked).map(AnyUpdate::Listed),
             false => Update::open(sealed, keys, running).map(AnyUpdate::Inline),
         }
     }
@@ -84,10 +108,10 @@ impl AnyUpdate {
     /// Why it is not for this image.
     pub fn kept(sealed: Vec<u8>, keys: &[Key], image: u64) -> Result<AnyUpdate, Unopened> {
         if sealed.starts_with(KEPT_ROOTS.magic) {
-            return KEPT_ROOTS.open(keys, image, sealed).map(with_roots);
+            return KEPT_ROOTS.open(keys, image, sealed).map(with_roots).map(AnyUpdate::Listed);
         }
         match sealed.starts_with(KEPT.magic) {
-            true => KEPT.open(keys, image, sealed).map(AnyUpdate::Listed),
+            true => KEPT.open(keys, image, sealed).map(unpacked).map(AnyUpdate::Listed),
             false => Update::kept(sealed, keys, image).map(AnyUpdate::Inline),
         }
     }
@@ -100,12 +124,14 @@ impl AnyUpdate {
         match self {
             AnyUpdate::Inline(update) => update.keep(key, image, nonce),
             AnyUpdate::Listed(manifest) if !manifest.roots.is_empty() => {
-                KEPT_ROOTS.seal(key, &[image], nonce, &(manifest, &manifest.roots))
+                KEPT_ROOTS.seal(key, &[image], nonce, &(manifest.packed(), &manifest.roots))
             }
-            AnyUpdate::Listed(Manifest { number, bundle, listings, .. }) if listings.is_empty() => {
+            AnyUpdate::Listed(Manifest { number, bundle, listings, history, .. })
+                if listings.is_empty() && history.services.is_empty() =>
+            {
                 Update::without_files(*number, bundle).keep(key, image, nonce)
             }
-            AnyUpdate::Listed(manifest) => KEPT.seal(key, &[image], nonce, manifest),
+            AnyUpdate::Listed(manifest) => KEPT.seal(key, &[image], nonce, &manifest.packed()),
         }
     }
 
@@ -137,6 +163,10 @@ impl AnyUpdate {
     }
 }
 
-fn with_roots((manifest, roots): (Manifest, Roots)) -> AnyUpdate {
-    AnyUpdate::Listed(Manifest { roots, ..manifest })
+fn unpacked(mut manifest: Manifest) -> Manifest {
+    Manifest { history: History::take_from(&mut manifest.listings), ..manifest }
+}
+
+fn with_roots((manifest, roots): (Manifest, Roots)) -> Manifest {
+    Manifest { roots, ..unpacked(manifest) }
 }

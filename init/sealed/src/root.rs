@@ -10,6 +10,8 @@ use crate::files::{Entry, Id, IdHasher};
 
 /// The directory of an image with each service's [`Root`] as `NAME`, and its index as `NAME@index`.
 pub const DIRECTORY: &str = "/etc/kodo/roots";
+/// A file in that directory, by which an image shows that it keeps versions that were deployed after it.
+pub const KEEPS_DEPLOYS: &str = "@keeps-deploys";
 /// The fixed mode in the [`Entry`] of every file of a root, so that a file is not sent again when
 /// only its attributes change. No entry of a service's `files` has this mode.
 pub const CONTENT: u32 = 0o100_600;
@@ -30,6 +32,20 @@ pub struct Root {
     pub start: Vec<u8>,
     /// The index of the image's root that it has replaced. Nodes set this.
     pub replaces: Option<Id>,
+}
+
+impl Root {
+    /// The digest of its content.
+    #[must_use]
+    pub fn digest(&self) -> u64 {
+        crate::files::digest(&self.index.id)
+    }
+
+    /// The digest of what it was built from, without the versions of Debian's packages.
+    #[must_use]
+    pub fn origin(&self) -> u64 {
+        crate::files::digest(&(self.settings, self.source))
+    }
 }
 
 /// A file, directory or link of a root.

@@ -58,8 +58,18 @@ impl Kind {
         &self,
         keys: &[Key],
         running: u64,
-        mut sealed: Vec<u8>,
+        sealed: Vec<u8>,
     ) -> Result<T, Unopened> {
+        let (replaces, value) = self.open_any(keys, sealed)?;
+        replaces.contains(&running).then_some(value).ok_or(Unopened::Replaces)
+    }
+
+    /// Opens content that was sealed with one of these keys. Also returns the hashes that it may replace.
+    pub(crate) fn open_any<T: DeserializeOwned>(
+        &self,
+        keys: &[Key],
+        mut sealed: Vec<u8>,
+    ) -> Result<(heapless::Vec<u64, { limits::NODES }>, T), Unopened> {
         if sealed.len() > self.largest || !sealed.starts_with(self.magic) {
             return Err(Unopened::NoBundle);
         }
@@ -71,9 +81,6 @@ impl Kind {
         let open = |key: &Key| Cipher::new(&key.0, self.purpose).open(*nonce, self.magic, rest);
         let length = keys.iter().find_map(open).ok_or(Unopened::Key)?;
         let content: Content<T> = whole(&rest[..length]).ok_or(Unopened::NoBundle)?;
-        match content.replaces.contains(&running) {
-            true => Ok(content.value),
-            false => Err(Unopened::Replaces),
-        }
+        Ok((content.replaces, content.value))
     }
 }

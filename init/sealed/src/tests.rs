@@ -32,6 +32,7 @@ fn updates_need_the_key() {
         key: Key([3; 32]),
         listings: BTreeMap::new(),
         roots: BTreeMap::new(),
+        history: Default::default(),
     };
     for update in [AnyUpdate::Inline(inline), AnyUpdate::Listed(manifest)] {
         needs_the_key(

@@ -90,6 +90,8 @@ pub struct Job {
     pub name: String,
     /// Its times, in crontab syntax.
     pub schedule: String,
+    /// The zone of those times, unless it is UTC.
+    pub time_zone: Option<TimeZone>,
     /// The program and its arguments.
     pub command: Vec<String>,
     /// The time after which it is stopped.
@@ -98,6 +100,15 @@ pub struct Job {
     pub max_age: Option<Duration>,
     /// It counts as missed until it has succeeded once.
     pub begins_at_once: bool,
+}
+
+/// A time zone.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TimeZone {
+    /// Such as `Europe/Berlin`.
+    pub name: String,
+    /// Its present rule, in the form of the variable TZ.
+    pub rule: String,
 }
 
 /// The variable of a job that says when its last successful run began, if one is known.

@@ -77,6 +77,21 @@ pub struct Attached {
     _egress: OwnedFd,
 }
 
+/// A TCP port whose new clients must wait.
+#[derive(Clone, Debug, serde::Serialize, serde::Deserialize)]
+pub struct Deferred {
+    /// The port.
+    pub port: u16,
+    /// The users on this machine that need not wait.
+    pub users: [u32; 2],
+}
+
+/// Deferred ports. Dropping it ends the wait.
+#[derive(Debug)]
+pub struct Deferral {
+    _links: Vec<OwnedFd>,
+}
+
 /// An address as a key of the table.
 fn key(address: IpAddr) -> [u8; 16] {
     match address {
@@ -159,13 +174,28 @@ impl Gate {
     /// [`PEERINGS`], and moves BFD's source port into the range of RFC 5881. Affects only NICs to
     /// which the gate is attached later.
     pub fn guard_peerings(&mut self) -> Result<()> {
-        let tables = program::Tables {
+        self.egress = bpf::load(&program::program(Hook::Egress, self.tables(), true))?;
+        Ok(())
+    }
+
+    fn tables(&self) -> program::Tables<'_> {
+        program::Tables {
             addresses: self.addresses.as_fd(),
             shortcuts: self.shortcuts.as_fd(),
             slots: self.slots.as_fd(),
-        };
-        self.egress = bpf::load(&program::program(Hook::Egress, tables, true))?;
-        Ok(())
+        }
+    }
+
+    /// Drops the SYNs to these ports, of which there must be one: those that arrive for a VIP at the
+    /// `nics`, and those from this machine.
+    pub fn defer(&self, ports: &[Deferred], nics: &[u32]) -> Result<Deferral> {
+        const LOOPBACK: u32 = 1;
+        let load = |hook| bpf::load(&program::deferral(hook, self.tables(), ports));
+        let (ingress, egress) = (load(Hook::Ingress)?, load(Hook::Egress)?);
+        let mut links = vec![bpf::attach(egress.as_fd(), LOOPBACK, Hook::Egress)?];
+        // A NIC may have disappeared.
+        links.extend(nics.iter().flat_map(|nic| bpf::attach(ingress.as_fd(), *nic, Hook::Ingress)));
+        Ok(Deferral { _links: links })
     }
 
     /// Attaches the gate to a NIC, in both directions.

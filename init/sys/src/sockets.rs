@@ -27,6 +27,10 @@ const INODE: usize = 68;
 /// The offsets of `tcpi_bytes_acked` and `tcpi_bytes_received` in `struct tcp_info`.
 const BYTES_ACKED: usize = 120;
 const BYTES_RECEIVED: usize = 128;
+/// Those of `tcpi_last_data_sent`, `tcpi_last_data_recv` and `tcpi_last_ack_recv`.
+const LAST_SENT: usize = 44;
+const LAST_RECEIVED: usize = 52;
+const LAST_ACKNOWLEDGED: usize = 56;
 /// The kernel's numbers of TCP states.
 const TCP_ESTABLISHED: u8 = 1;
 const TCP_CLOSE_WAIT: u8 = 8;
@@ -116,7 +120,8 @@ fn dump(states: u32, patience: Duration, mut each: impl FnMut(Socket, &[u8])) ->
 }
 
 const LISTEN: u32 = 1 << 10;
-const HANDSHAKE: u32 = 1 << 2 | 1 << 3;
+const SYN_RECEIVED: u32 = 1 << 3;
+const HANDSHAKE: u32 = 1 << 2 | SYN_RECEIVED;
 const CLOSE: u32 = 1 << 7;
 const CONNECTED: u32 = 0xfff & !(LISTEN | HANDSHAKE | CLOSE);
 
@@ -128,6 +133,30 @@ pub fn listeners(patience: Duration, mut each: impl FnMut(Socket)) -> Result<()>
 /// Calls `each` for every connection whose handshake is complete.
 pub fn connections(patience: Duration, mut each: impl FnMut(Socket)) -> Result<()> {
     dump(CONNECTED, patience, |socket, _| each(socket))
+}
+
+/// Whether a request may be under way on a connection whose local end is `selected`.
+///
+/// That is so while data waits, while the client has sent last, and for a second after the last answer.
+/// A client that has sent nothing in its first seconds has only connected in advance.
+pub fn has_requests(patience: Duration, selected: impl Fn(SocketAddr) -> bool) -> Result<bool> {
+    const PAUSE_MS: u32 = 1000;
+    let mut found = false;
+    dump(CONNECTED | SYN_RECEIVED, patience, |socket, message| {
+        let info = message.get(MESSAGE..).and_then(|attributes| find(attributes, INFO));
+        let age = |at: usize| Some(u32::from_ne_bytes(*info?.get(at..)?.first_chunk()?));
+        let is_awaited = match age(LAST_SENT).zip(age(LAST_RECEIVED)) {
+            _ if socket.state == State::Closed => 1 << message[STATE] == SYN_RECEIVED,
+            Some((sent, _)) if socket.read == 0 => sent < 2 * PAUSE_MS,
+            Some((sent, _)) if socket.written == 0 || sent < PAUSE_MS => true,
+            // Both in one tick of the kernel's clock. A later acknowledgement shows that the answer was last.
+            Some((sent, received)) if received == sent => age(LAST_ACKNOWLEDGED) == Some(sent),
+            Some((sent, received)) => received < sent,
+            None => false,
+        };
+        found |= selected(socket.local) && (is_awaited || socket.unread > 0 || socket.unsent > 0);
+    })?;
+    Ok(found)
 }
 
 /// Resets the connections that programs have open at these local addresses.

@@ -3,6 +3,7 @@
 //! It starts as root, to read what only the kernel and the firmware know of this machine. It is jailed
 //! in the cluster file's directory before it parses anything.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::os::fd::AsFd as _;
 use std::path::Path;
@@ -24,6 +25,7 @@ use kodo_sys::cmdline;
 use kodo_sys::confine::Access;
 use kodo_sys::filter::DHCP_CLIENT;
 
+use crate::reader::history::Deploys;
 use crate::reader::versions::Versions;
 use crate::reader::{self, Running};
 use crate::setup::{self, Starts};
@@ -105,12 +107,18 @@ pub fn settings(
         plan.ports().find_map(|port| port.udp),
         node.nics.iter().any(|nic| nic.dhcp).then_some(DHCP_CLIENT),
     ];
-    let active = active(cluster, config.engine.file_hash);
+    let listings = read_listings(cluster);
+    let active = active(&listings, config.engine.file_hash);
+    let deploys = Deploys::of_image(listings);
     let versions = Versions::new(cluster, read_roots(cluster), &active.files);
     let boot = Boot {
         cluster: cluster.name.clone(),
         plan,
-        active: ActiveConfiguration { roots: versions.status(), ..active },
+        active: ActiveConfiguration {
+            roots: versions.status(),
+            versions: deploys.status(&versions, &versions),
+            ..active
+        },
         watchdog: cluster.watchdog.timeout + config.engine.timing.keepalive.min(SLACK),
         softdog: cluster.watchdog.softdog,
         kernel_parameters: cluster.image.kernel_parameters.clone(),
@@ -122,6 +130,7 @@ pub fn settings(
         config,
         starts,
         versions,
+        deploys,
         certificates: Default::default(),
     })
     .map_err(|error| format!("cannot keep the running cluster file in memory: {error}"));
@@ -183,14 +192,18 @@ fn identify(cluster: &Cluster, machine: &Machine, pid1: &mut Link) -> Outcome<us
     }
 }
 
-/// The cluster file and service files of this image, which are active at first.
-fn active(cluster: &Cluster, file: u64) -> ActiveConfiguration {
+/// Reads the listing of each service that has `files`.
+fn read_listings(cluster: &Cluster) -> BTreeMap<String, Listing> {
     let listing = |service: &cluster::Service| {
         let bytes = fs::read(format!("{}/{}", jailed(files::DIRECTORY), service.name)).ok()?;
-        let digest = Listing::from_bytes(&bytes)?.digest;
-        Some((service.name.clone(), digest))
+        Some((service.name.clone(), Listing::from_bytes(&bytes)?))
     };
-    let files = cluster.services.iter().filter_map(listing).collect();
+    cluster.services.iter().filter_map(listing).collect()
+}
+
+/// The cluster file and service files of this image, which are active at first.
+fn active(listings: &BTreeMap<String, Listing>, file: u64) -> ActiveConfiguration {
+    let files = listings.iter().map(|(name, listing)| (name.clone(), listing.digest)).collect();
     ActiveConfiguration {
         file,
         image: files::image(file, &files),

@@ -8,6 +8,7 @@
 //! process changes nothing.
 
 mod deliveries;
+pub(crate) mod history;
 mod replaced;
 pub(crate) mod versions;
 
@@ -20,11 +21,12 @@ use kodo_config::{Bundle, Change, Cluster, Diagnostic, Severity, Takes, Update};
 use kodo_engine::Key;
 use kodo_processes::admin::{ActiveConfiguration, FILE_TEXT};
 use kodo_processes::reader::{FromReader, Part, Read, Source, ToReader};
-use kodo_sealed::bundle::LARGEST;
-use kodo_sealed::manifest::AnyUpdate;
+use kodo_sealed::bundle::Unopened;
+use kodo_sealed::manifest::{AnyUpdate, Manifest};
 use kodo_sys::machine::random;
 use serde::{Deserialize, Serialize};
 
+use self::history::Deploys;
 use self::versions::Versions;
 use crate::helpers::files::plan::{Delivery, Plan};
 use crate::setup::Starts;
@@ -33,7 +35,7 @@ use crate::{Outcome, setup};
 /// Name of the file in error messages.
 const NAME: &str = "cluster file";
 /// Most bytes that PID 1 keeps of a file: a bundle, and the data that belongs to it.
-const MOST: usize = 2 * LARGEST;
+const MOST: usize = 2 * kodo_sealed::LARGEST;
 
 const _: () = assert!(
     kodo_admin::limits::FILE == kodo_sealed::LARGEST,
@@ -55,6 +57,7 @@ pub(crate) struct Running {
     /// How the image starts the services that have a root.
     pub(crate) starts: Starts,
     pub(crate) versions: Versions,
+    pub(crate) deploys: Deploys,
     /// Empty until an update is active.
     pub(crate) certificates: replaced::Certificates,
 }
@@ -65,6 +68,8 @@ struct Known {
     image: Running,
     running: Running,
     active: ActiveConfiguration,
+    /// The name of the update's sender.
+    by: String,
 }
 
 /// The result of reading an update.
@@ -74,6 +79,10 @@ struct Made {
     read: Read,
     keeps: Running,
     update: AnyUpdate,
+    /// It was made for another image, and only its history is used. It stays on the disk as it is, for a
+    /// rollback to that image.
+    is_only_history: bool,
+    began_at: u64,
 }
 
 /// Serves one request on `link`: receives the image's configuration, the running one and a sealed
@@ -85,8 +94,8 @@ pub fn answer(link: &mut Link) -> Outcome {
         other => return Err(format!("no image's file came, but {other:?}").into()),
     };
     let known = match link.receive() {
-        Ok(Some((ToReader::Running { node, active }, Some(memory)))) => {
-            Known { node, image, running: running(memory)?, active }
+        Ok(Some((ToReader::Running { node, active, by }, Some(memory)))) => {
+            Known { node, image, running: running(memory)?, active: *active, by }
         }
         other => return Err(format!("no running file came, but {other:?}").into()),
     };
@@ -125,19 +134,19 @@ pub(crate) fn bundle(memory: OwnedFd) -> Outcome<Bundle> {
 
 /// Decodes the data that PID 1 keeps of a file.
 fn running(memory: OwnedFd) -> Outcome<Running> {
-    Ok(kodo_channel::memory::decode(memory)?)
+    Ok(kodo_channel::decode(&content(memory, MOST)?).map_err(std::io::Error::from)?)
 }
 
 /// Makes the parts of an update for other processes and nodes. Sends them one after the other,
 /// because files take much memory.
 fn parts(known: &Known, made: &Made, send: &mut dyn FnMut(Part, Vec<u8>) -> Outcome) -> Outcome {
-    let Made { read, update, services, .. } = made;
+    let Made { read, update, services, is_only_history, .. } = made;
     let image = &known.image.config.engine.keys;
     let seal = |update: &AnyUpdate, key: &Key| -> Outcome<Vec<u8>> {
         Ok(update.keep(key, known.active.image, random()?).map_err(|why| why.to_string())?)
     };
     let keeps_state = read.config.engine.keeps_state;
-    if keeps_state || !services.is_empty() {
+    if (keeps_state || !services.is_empty()) && !is_only_history {
         let for_disk = |update| if keeps_state { seal(update, &image[0]) } else { Ok(Vec::new()) };
         // With a lower number, so that the node fetches the whole update from another node.
         let number = read.active.number.saturating_sub(1);
@@ -150,6 +159,7 @@ fn parts(known: &Known, made: &Made, send: &mut dyn FnMut(Part, Vec<u8>) -> Outc
         };
         let plan = Plan {
             key,
+            began_at: made.began_at,
             services: services.clone(),
             listed: matches!(update, AnyUpdate::Listed(_)),
             inline,
@@ -172,26 +182,33 @@ fn peer_key(image: &[Key], accepted: &[Key]) -> Key {
 /// Opens a sealed update with the keys for its `source`, validates it, and builds this node's new
 /// configuration. The error is the reason for refusing the update.
 fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
-    let Known { node, image, running, active } = known;
+    let Known { node, image, running, active, .. } = known;
     let originals = &image.versions;
     let old = Cluster::of_bundle(&running.bundle, NAME).map_err(|items| error_text(&items))?;
     let booted = Cluster::of_bundle(&image.bundle, NAME).map_err(|items| error_text(&items))?;
     let image = &image.config.engine.keys;
-    let mut update = match source {
-        Source::Operator => AnyUpdate::open(sealed, &old.keys, old.file_hash())?,
+    let (mut update, is_only_history) = match source {
+        Source::Operator => (AnyUpdate::open(sealed, &old.keys, old.file_hash())?, false),
         Source::Image => return Err("an image's configuration is only compared".into()),
-        Source::Disk => AnyUpdate::kept(sealed, image, active.image).map_err(
-            |_| "it was applied to another image, which is normal after an update or a rollback",
+        Source::Disk => kept(known, sealed, image).ok_or(
+            "it was applied to another image, which is normal after an update or a rollback",
         )?,
         Source::Peer => {
             let keys = [peer_key(image, &old.keys), kodo_sealed::peer_key(&old.keys)];
-            AnyUpdate::kept(sealed, &keys, active.image).map_err(|_| {
-                "it is sealed for another image or other keys than this node's: run `kodo apply`"
-            })?
+            kept(known, sealed, &keys).filter(|(_, is_only_history)| !is_only_history).ok_or(
+                "it is sealed for another image or other keys than this node's: run `kodo apply`",
+            )?
         }
     };
     let number = update.number().unwrap_or(active.number + 1);
-    if number < active.number {
+    // A command may repeat its own update.
+    let is_other =
+        matches!(&update, AnyUpdate::Listed(own) if Some(&own.key) != running.deploys.key.as_ref());
+    if source == Source::Operator
+        && (number < active.number || (number == active.number && is_other))
+    {
+        return Err("another `kodo apply` has finished since this one began: check that your files are the newest, and repeat the command".into());
+    } else if number < active.number {
         return Err("a newer update is active on this node".into());
     }
     if let AnyUpdate::Inline(update) = &mut update {
@@ -211,7 +228,16 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
         return Err(format!("no node can run it: {fault}").into());
     }
     let (files, new_files) = deliveries::digests(&new, &update, &active.files)?;
-    let versions = running.versions.after(originals, (&mut update, source), &new, &files)?;
+    let versions =
+        running.versions.after(originals, (&mut update, source), (&old, &new), &files)?;
+    let began_at = match &mut update {
+        AnyUpdate::Listed(manifest) => std::mem::take(&mut manifest.history.began_at),
+        AnyUpdate::Inline(_) => 0,
+    };
+    let deploys = match source {
+        Source::Operator => Deploys::applied(known, &mut update, &versions, &changes, began_at),
+        _ => Deploys::adopted(known, &mut update, &versions),
+    };
     let starts = versions.starts(running.starts.clone())?;
     let mut duties = setup::duties(&new, position, &config, &slots, &starts)?;
     for setup in duties.services.iter_mut().flatten() {
@@ -229,6 +255,7 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
         duties: &duties,
         starts: &starts,
         versions: &versions,
+        deploys: &deploys,
     };
     let services = next.deliveries()?;
     changes.extend(next.unlisted_changes());
@@ -244,6 +271,7 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
             number,
             files,
             roots: versions.status(),
+            versions: deploys.status(&versions, originals),
             ..active.clone()
         },
         config: config.clone(),
@@ -259,9 +287,27 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
         config,
         starts: running.starts.clone(),
         versions,
+        deploys,
         certificates: replaced::certificates(&new, &update),
     };
-    Ok(Made { services, read, keeps, update })
+    Ok(Made { services, read, keeps, update, is_only_history, began_at })
+}
+
+/// Opens an update that a node has kept. Of one for another image or with a lower number, only the history
+/// and the versions that are newer than this node's are used. Also returns whether that is the history alone.
+fn kept(known: &Known, sealed: Vec<u8>, keys: &[Key]) -> Option<(AnyUpdate, bool)> {
+    match AnyUpdate::kept(sealed.clone(), keys, known.active.image) {
+        Err(Unopened::Replaces) => {
+            let foreign = Manifest::kept_for_any_image(sealed, keys).ok()?;
+            let (own, has_newer) = history::merge(known, foreign)?;
+            Some((AnyUpdate::Listed(own), !has_newer))
+        }
+        Ok(AnyUpdate::Listed(older)) if older.number < known.active.number => {
+            let merged = history::merge(known, older.clone()).filter(|(_, has_newer)| *has_newer);
+            Some((AnyUpdate::Listed(merged.map_or(older, |(own, _)| own)), false))
+        }
+        opened => Some((opened.ok()?, false)),
+    }
 }
 
 /// Formats the errors among the diagnostics, separated by newlines. Warnings are left out.

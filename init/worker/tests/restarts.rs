@@ -5,8 +5,9 @@ use std::time::Duration;
 use crate::pair::World;
 use kodo_engine::surface::Command;
 use kodo_engine::{GroupId, NodeId};
+use kodo_node::Node;
 use kodo_node::io::{Action, Exit, Input, ServiceId};
-use kodo_node::{Node, Tried, Untried};
+use kodo_node::trial::{Check, Fault, News, Run, Subject, Task};
 
 const WEB: ServiceId = ServiceId(0);
 const LONG: Duration = Duration::from_secs(30);
@@ -34,13 +35,33 @@ fn node(world: &mut World, n: usize) -> &mut Node {
     world.nodes[n].as_mut().unwrap()
 }
 
-fn try_web(world: &mut World) -> Result<(), Untried> {
-    let cluster = kodo_config::Cluster::parse("", &world.file, &|_, _| Err(String::new())).unwrap();
-    node(world, 0).begin_trial(&[(
-        WEB,
-        &cluster.node("node1").unwrap().supervisor.services[0],
-        true,
-    )])
+const VERSION: Subject = Subject::Service(WEB, Run::Version { restarts: true });
+
+/// Answers the tasks of a trial on the first node, and returns its result if it has one.
+fn verdict(world: &mut World) -> Option<Result<bool, Option<Fault>>> {
+    let mut verdict = None;
+    while let Some(task) = world.tasks.pop() {
+        match task {
+            Task::Check(token, _) => {
+                world.give(0, Input::Trial(News::Checked(token, Check::Absent)));
+            }
+            Task::Apply(token, _) => world.give(0, Input::Trial(News::Done(token, true))),
+            Task::Pass(_, was_tried) => {
+                verdict = Some(Ok(was_tried));
+                world.give(0, Input::Trial(News::Activated));
+            }
+            Task::Undo(token, fault) => {
+                verdict = Some(Err(fault.map(|(_, fault)| fault)));
+                world.give(0, Input::Trial(News::Done(token, true)));
+            }
+        }
+    }
+    verdict
+}
+
+fn try_web(world: &mut World) -> Option<Result<bool, Option<Fault>>> {
+    world.give(0, Input::Trial(News::Try(VERSION)));
+    verdict(world)
 }
 
 /// Runs, and returns what the nodes a and b have done to their services and the VIP.
@@ -61,11 +82,11 @@ fn acts(world: &mut World, time: Duration) -> String {
 #[test]
 fn only_later_services_restart_too() {
     let world = &mut group_of_three();
-    assert_eq!([try_web(world), try_web(world)], [Ok(()), Err(Untried::Busy)]);
+    try_web(world);
     assert_eq!(acts(world, Duration::from_secs(3)), "a-2 a-0 a+0 a+2");
-    assert_eq!(node(world, 0).poll_trial(), None);
+    assert_eq!(verdict(world), None);
     assert_eq!(acts(world, LONG), "");
-    assert_eq!(node(world, 0).poll_trial(), Some(Tried::Passed));
+    assert_eq!(verdict(world), Some(Ok(true)));
 }
 
 #[test]
@@ -76,20 +97,20 @@ fn proxy_in_the_group_outlives_the_restart() {
         "[[service]]\nname = 'db'\nport = 81\npromotable = true\n[[proxy]]\nservice = 'web'\nport = 82\n\
          [[group]]\nname = 'dbs'\nmembers = ['db']\nclones = 2\n[[group]]\npromotes = 'dbs'",
     );
-    try_web(world).unwrap();
+    try_web(world);
     assert_eq!(acts(world, LONG), "a-0 a+0");
-    assert_eq!(node(world, 0).poll_trial(), Some(Tried::Passed));
+    assert_eq!(verdict(world), Some(Ok(true)));
 }
 
 #[test]
 fn crash_on_trial_is_rolled_back_without_a_failover() {
     for (crashed, rollback) in [(WEB, "a-2 a+0 a+2"), (ServiceId(2), "a-0 a+0 a+2")] {
         let world = &mut group_of_three();
-        try_web(world).unwrap();
+        try_web(world);
         acts(world, Duration::from_secs(3));
         world.give(0, Input::Exited(crashed, Exit::Code(1)));
         assert!(
-            matches!(node(world, 0).poll_trial(), Some(Tried::Failed(service, _)) if service == crashed)
+            matches!(verdict(world), Some(Err(Some(Fault::Failed(service, _)))) if service == crashed)
         );
         assert_eq!(acts(world, LONG), rollback);
         world.give(0, Input::Exited(crashed, Exit::Code(1)));
@@ -101,11 +122,12 @@ fn crash_on_trial_is_rolled_back_without_a_failover() {
 fn move_at_any_time_leaves_no_service_held() {
     for delay in (0..8).chain([2_000]) {
         let world = &mut group_of_three();
-        try_web(world).unwrap();
+        try_web(world);
         world.give(0, Input::Timer);
         world.run(Duration::from_millis(delay));
         world.command(0, Command::Move(GroupId(0), NodeId(1), false));
         acts(world, LONG);
+        verdict(world);
         world.command(0, Command::Move(GroupId(0), NodeId(0), false));
         assert!(
             acts(world, LONG).starts_with("a+1 a+0 a+2") && !node(world, 0).is_deploying(),
@@ -118,7 +140,7 @@ fn move_at_any_time_leaves_no_service_held() {
 fn maintenance_refuses_a_trial_and_delays_a_restart() {
     let world = &mut group_of_three();
     world.command(0, Command::Maintenance(true));
-    assert_eq!(try_web(world), Err(Untried::Unmanaged));
+    assert_eq!(try_web(world), Some(Err(Some(Fault::Unmanaged))));
     assert!(node(world, 0).outdate(WEB) && !node(world, 1).outdate(WEB));
     assert_eq!(acts(world, LONG), "");
     world.command(0, Command::Maintenance(false));
@@ -132,7 +154,7 @@ fn active_hot_standby_waits_for_the_other_instance_and_restarts_alone_too() {
     assert_eq!(acts(world, LONG), "b-0 b+0 b+vip a-0 a+0");
     world.nodes[1] = None;
     acts(world, LONG);
-    try_web(world).unwrap();
+    try_web(world);
     assert_eq!(acts(world, Duration::from_secs(3)), "a-0 a+0 a+vip");
 }
 
@@ -142,9 +164,10 @@ fn instances_of_a_clone_restart_in_turn_and_not_for_a_cancelled_trial() {
         "name = \"www\"\nmembers = [\"web\",",
         "name = 'all'\nmembers = ['web']\nclones = 2\n[[group]]\nname = 'www'\nmembers = [",
     );
-    try_web(world).unwrap();
+    try_web(world);
     world.run(Duration::from_secs(1));
-    node(world, 0).end_trials();
+    world.give(0, Input::Trial(News::Cancel));
+    verdict(world);
     assert_eq!(acts(world, LONG), "");
     assert!(node(world, 0).outdate(WEB) && node(world, 1).outdate(WEB));
     assert_eq!([acts(world, LONG / 2), acts(world, LONG)], ["a-0 a+0", "b-0 b+0"]);

@@ -31,14 +31,15 @@ macro_rules! marked {
 marked! { Input<'_>:
     Packet Serial PortReady PortGone Carrier LineReady Done Exited Probed Examined Copy Volume
     Hold Run Fenced Operator Stage Watchdog Health StateFound StateWritten StateGone Gate Speaker
-    Servers HelperLost Note Timer PowerButton Power Frames
+    Servers HelperLost Note Timer PowerButton Power Frames Trial
 }
 marked! { Output:
     Packet Serial Act Probe Examine Reply Staged Adopted Gate Routes PassPeerings Disconnect
     Fence GoAlone Persist FeedWatchdog Reset Halt Log Reload Drill QueryPower CountFrames
+    Trial Defer
 }
 marked! { Action:
-    Bind Rebind Unbind Flush Spawn Terminate Kill Promote Demote Mount Unmount
+    Bind Rebind Unbind Flush Spawn Terminate Kill Promote Demote Mount Unmount Drain DrainVip
 }
 marked! { Vip:
     Down Probing Adding Up Removing Kept Aside Leaving

@@ -29,6 +29,8 @@ pub(crate) fn of(output: &Output) -> Option<Vec<u8>> {
         Output::Disconnect(vips) => (19, vips.to_le_bytes().into()),
         Output::QueryPower(node) => (20, vec![node.0]),
         Output::CountFrames(port) => (21, vec![port.0]),
+        Output::Trial(_) => (22, Vec::new()),
+        Output::Defer => (23, Vec::new()),
         Output::Fence(node) => (15, vec![node.0]),
         Output::Drill(drill) => {
             let drill = match drill {
@@ -55,6 +57,8 @@ fn act(action: &Action) -> Vec<u8> {
         Action::Mount(volume, reason) => vec![8, volume.0, *reason as u8],
         Action::Unmount(volume) => vec![9, volume.0],
         Action::Flush(vip) => vec![10, vip.0],
+        Action::Drain(service) => vec![11, service.0],
+        Action::DrainVip(vip) => vec![12, vip.0],
     }
 }
 

@@ -46,12 +46,12 @@ impl Gate {
     pub(crate) fn judge(&self, local: Duration, source: Mac) -> Verdict {
         match self.passage.neighbour {
             _ if self.is_open(local) => Verdict::Accept,
+            Some(Passage::NOBODY) | None => Verdict::Drop,
             Some(neighbour) => match (self.is_shared(local), source == neighbour) {
                 (true, true) => Verdict::Accept,
                 (true, false) | (false, true) => Verdict::Forward(neighbour),
                 (false, false) => Verdict::Drop,
             },
-            None => Verdict::Drop,
         }
     }
 }

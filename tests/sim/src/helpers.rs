@@ -58,6 +58,12 @@ impl World {
                 let wait = machine.rng.time(ms(1), ms(1000));
                 self.later(id, wait, Happening::Done(token, Ok(())));
             }
+            Action::Drain(_) | Action::DrainVip(_) => {
+                // With a long request, there is no answer.
+                if !(self.deploy.is_some() && machine.rng.chance(200)) {
+                    self.later(id, ms(20), Happening::Done(token, Ok(())));
+                }
+            }
             Action::Bind(..) | Action::Rebind(..) | Action::Unbind(_) => {
                 machine.kernel.net.push_back((token, action));
                 if machine.kernel.net.len() == 1 {
@@ -192,6 +198,9 @@ impl World {
                     self.facts.bound(now, id, group);
                 }
                 self.later(id, wait, Happening::Done(token, Ok(())));
+                if group == 0 {
+                    self.load_version(id);
+                }
             }
             (Action::Terminate(_) | Action::Promote(..) | Action::Demote(_), None) => {
                 self.later(id, wait, Happening::Done(token, Err(ActError::Absent)));

@@ -21,6 +21,7 @@ pub mod story;
 mod check;
 mod coverage;
 mod decisions;
+mod deploy;
 mod disk;
 mod faults;
 mod fence;

@@ -43,6 +43,52 @@ pub struct Plan {
     /// How long the client uses a hardware address without an answer before it asks for another
     /// one. `None`: for ever, so that only announcements can change it.
     pub patience: Option<Duration>,
+    /// A `kodo apply` for the first group's service.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub deploy: Option<DeployPlan>,
+}
+
+/// A `kodo apply`, and what interrupts it.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub struct DeployPlan {
+    /// When it begins.
+    pub at: At,
+    /// Whether the service restarts for it, or only reloads.
+    pub restarts: bool,
+    /// Whether it also has new BGP peers and a new packet filter.
+    pub has_settings: bool,
+    /// What is wrong with it.
+    pub flaw: Option<Flaw>,
+    /// This happens after so many steps of the command and the nodes.
+    pub cut: Option<(u32, Cut)>,
+}
+
+/// What is wrong with a new version.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Flaw {
+    /// It does not start, which its check command shows. A running process ignores it.
+    Check,
+    /// The same, but the check command's failure proves nothing.
+    Start,
+    /// It crashes within two seconds.
+    Crash,
+    /// It fails its health check.
+    Unhealthy,
+    /// It crashes after its trial, while the command is still at work.
+    Late,
+    /// The routers refuse its BGP peers.
+    Peers,
+}
+
+/// What interrupts a deploy.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Cut {
+    /// The command is killed.
+    Command,
+    /// The node of that step resets.
+    Node,
+    /// All nodes do.
+    Power,
 }
 
 /// The parts of the cluster file that scenarios vary.

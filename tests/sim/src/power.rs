@@ -70,6 +70,7 @@ impl World {
         self.tape.life_ends();
         self.machines[id].forget(lit);
         self.forget_copy(id);
+        self.forget_trial(id);
     }
 
     /// Starts PID 1. Inlined, the node on its stack would be probed page by page for every event.

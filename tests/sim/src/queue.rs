@@ -88,6 +88,8 @@ pub(crate) enum Happening {
     Exited(usize, Exit),
     /// An operator's request reaches PID 1.
     Asked(Token, Request),
+    /// A step of a deploy reaches PID 1.
+    Deploy(crate::deploy::Step),
     /// A new cluster file reaches PID 1.
     Staged(Token, File),
     /// The hook of a group's service ends. True if it promoted the instance, false if it demoted

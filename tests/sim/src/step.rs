@@ -183,6 +183,7 @@ impl World {
             Happening::Fenced(target, off) => self.fenced(id, target, off),
             Happening::Mirror(Step::Told(status)) => self.copy_told(id, status),
             Happening::DiskWritten(serial) => self.disk_written(id, serial),
+            Happening::Deploy(step) => self.deploy_step(id, step),
             Happening::Staged(token, file) => self.stage(id, token, file),
             Happening::Awake
             | Happening::Probes(..)
@@ -298,12 +299,19 @@ impl World {
                 self.story.digest(now, id, bytes);
                 self.send_serial(id, line.0, bytes);
             }
-            Output::Act(token, ref action) => self.act(id, token, action.clone()),
+            Output::Act(token, ref action) => {
+                if *action == Action::Terminate(ServiceId(0)) {
+                    self.check_planned_stop(id, node);
+                }
+                self.act(id, token, action.clone());
+            }
             Output::Probe(token, service) => self.probe(id, token, group_of(service), ms(1000)),
             Output::Examine(service, _) => self.later(id, ms(1), Happening::Examined(service)),
             Output::Reply(token, answer) => self.replied(id, token, node, answer),
             Output::Staged(token, verdict) => self.staged(id, token, verdict),
             Output::Adopted(hash) => self.adopted(id, hash),
+            Output::Trial(task) => self.perform_trial(id, task),
+            Output::Defer => self.defer(id, node),
             Output::Gate(vip, passage) => self.set_gate(id, vip, passage),
             Output::Routes => self.give_routes(id, node),
             Output::PassPeerings(until) => self.machines[id].kernel.speaker.passes_until = until,

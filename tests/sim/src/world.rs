@@ -10,6 +10,7 @@ use crate::check::{Checks, Endurance, Violation};
 use crate::clock::At;
 use crate::cluster;
 use crate::coverage::Coverage;
+use crate::deploy::Deploy;
 use crate::facts::Facts;
 use crate::host::Host;
 use crate::inject::Injector;
@@ -45,6 +46,7 @@ pub(crate) struct World {
     pub(crate) router: Option<Router>,
     pub(crate) witness: Option<Witness>,
     pub(crate) mirror: Option<Mirror>,
+    pub(crate) deploy: Option<Deploy>,
     /// By episode: whether it is active.
     pub(crate) active: Vec<bool>,
     pub(crate) injectors: Vec<Option<Injector>>,
@@ -82,6 +84,7 @@ impl World {
             router: Router::new(plan),
             witness: Witness::new(plan, &machines[0].config),
             mirror: plan.cluster.volume.then(Mirror::default),
+            deploy: Deploy::new(plan),
             active: vec![false; plan.episodes.len()],
             injectors: plan.episodes.iter().map(|_| None).collect(),
             tape: crate::inject::Tapes::new(plan.seed),
@@ -175,6 +178,7 @@ impl World {
             Event::Client => {
                 self.look_for_readmission();
                 self.client();
+                self.drive_deploy();
                 self.queue.after(CLIENT, Event::Client);
             }
             Event::Router => self.route(),
@@ -294,7 +298,9 @@ impl World {
         let served_by = self.host.served(now);
         self.over = self.checks.converging(now, &placement, &served_by);
         self.checks.converged(&mut self.facts);
-        if !self.over {
+        if self.over {
+            self.check_versions();
+        } else {
             self.tidy();
             self.reboot_refused();
             self.queue.after(LOOK, Event::Look);

@@ -23,6 +23,7 @@ macro_rules! scenarios {
 
 scenarios! {
     power_loss "power-loss" 10,
+    deploy "deploy" 40,
     standby_loss "standby-loss" 50,
     kernel_panic "kernel-panic" 5,
     pid1_stuck "pid1-stuck" 8,

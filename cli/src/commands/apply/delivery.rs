@@ -1,15 +1,16 @@
 //! Sends nodes the content that they lack, and has them try each service's new files or version, before
 //! anything becomes active.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, Sender};
 use std::thread;
 use std::time::{Duration, Instant};
 
+use itertools::Itertools as _;
 use kodo_api::{self as api, FileRead, Status};
 use kodo_config::Cluster;
-use kodo_config::cluster::{Group, Member, Service};
+use kodo_config::cluster::{Group, Member, ProbeKind, Service};
 use kodo_config::files::Id;
 use kodo_engine::Key;
 use kodo_sealed::transfer::{Extent, Message, Range, Trial};
@@ -17,14 +18,14 @@ use kodo_sys::machine::random;
 
 use super::roots::Deploys;
 use super::started::{self, runs};
-use super::{changes, patiently};
+use super::{Apply, changes, patiently};
 use crate::cluster::client::Failure;
-use crate::cluster::groups::group_of;
 use crate::cluster::nodes::Node;
 use crate::cluster::service_files::ServiceFiles;
 use crate::error::Error;
 use crate::interrupt::catch_interrupt;
 use crate::output::terminal::{Progress, say};
+use crate::output::text::printable;
 use crate::wait;
 
 /// Interval of keepalive requests. A node undoes its trials after a minute without a request.
@@ -38,9 +39,12 @@ const STEP: u64 = 10;
 
 /// An update whose content travels separately.
 pub(super) struct Delivery<'a> {
+    pub(super) asked: &'a Apply,
     pub(super) nodes: &'a [Node],
     /// The key of its manifest.
     pub(super) key: &'a Key,
+    /// That of the active update, if content that this host lacks comes from the nodes.
+    pub(super) active_key: Option<&'a Key>,
     pub(super) cluster: &'a Cluster,
     pub(super) served: &'a ServiceFiles,
     pub(super) deploys: &'a Deploys,
@@ -50,12 +54,15 @@ pub(super) struct Delivery<'a> {
     pub(super) restarted: &'a [&'a Service],
 }
 
-impl Delivery<'_> {
-    /// Brings the content to all nodes and runs the trials.
+/// The nodes on which services run with the update.
+pub(super) type Tried<'a> = Vec<(&'a Node, &'a Service)>;
+
+impl<'a> Delivery<'a> {
+    /// Brings the content to all nodes, runs the trials, and adds those that stay in effect to `tried`.
     ///
     /// # Errors
     /// When a node refuses the files, or a trial fails. Call [`Delivery::cancel`] then.
-    pub(super) fn prepare(&self, sealed: &[u8]) -> Result<(), Error> {
+    pub(super) fn prepare(&self, sealed: &[u8], tried: &mut Tried<'a>) -> Result<(), Error> {
         let is_affected = |service: &&Service| {
             let name = &service.name;
             self.nodes.iter().any(|node| self.served.differ_on(name, &node.status))
@@ -93,13 +100,25 @@ impl Delivery<'_> {
             say(&format!("{}: sent {} kB of files\n", node.name, bytes.div_ceil(1024)));
         }
         let interrupted = catch_interrupt();
-        let tried =
-            affected.into_iter().try_for_each(|service| self.try_service(service, interrupted));
+        let result = affected.into_iter().try_for_each(|service| {
+            tried.extend(
+                self.try_service(service, interrupted)?.into_iter().map(|node| (node, service)),
+            );
+            Ok(())
+        });
         // From now on, the first signal ends the command.
         match interrupted.swap(true, Ordering::Relaxed) {
-            true => tried.and(Err(Error::refused("interrupted"))),
-            false => tried,
+            true => result.and(Err(Error::refused("interrupted"))),
+            false => result,
         }
+    }
+
+    /// Makes sure that no service has failed since its trial: one without clients may fail under load.
+    pub(super) fn confirm(&self, tried: &Tried<'_>) -> Result<(), Error> {
+        let never = AtomicBool::new(false);
+        tried
+            .iter()
+            .try_for_each(|(node, service)| self.await_trial(node, service, &never).map(drop))
     }
 
     /// Asks the nodes to discard the uploaded content and undo their trials. A node that misses the
@@ -136,7 +155,10 @@ impl Delivery<'_> {
                 _ => return Err(unexpected(node)),
             };
             let extents: Option<Vec<Extent>> = wanted.iter().map(extent).collect();
-            message = Message::Content(extents.ok_or_else(|| unexpected(node))?);
+            message = match extents {
+                Some(extents) => Message::Content(extents),
+                None => self.fetch(node, &wanted)?,
+            };
             let bytes = wanted.iter().map(|range| range.length).sum::<u64>();
             sent += bytes;
             let _ = report.send(bytes);
@@ -144,10 +166,26 @@ impl Delivery<'_> {
         }
     }
 
+    /// Gets the content that the node `to` lacks from any other node.
+    fn fetch(&self, to: &Node, wanted: &[Range]) -> Result<Message, Error> {
+        let (key, request) =
+            (self.active_key.ok_or_else(|| unexpected(to))?, Message::Want(wanted.to_vec()));
+        let found = self.nodes.iter().find_map(|node| exchange(node, key, &request).ok());
+        found.ok_or_else(|| {
+            Error::refused("no node has kept the previous version, for lack of room")
+                .hint("deploy it with `kodo apply` from its files")
+        })
+    }
+
     /// Runs the trial of a service on one node, preferably a node that runs the service but serves
     /// none of its clients. If the change needs a restart, repeats the trial on the other nodes
-    /// that run the service, one at a time.
-    fn try_service(&self, service: &Service, interrupted: &AtomicBool) -> Result<(), Error> {
+    /// that run the service, one at a time. The remaining nodes check a new root. Returns the nodes
+    /// on which the service runs with the update.
+    fn try_service(
+        &self,
+        service: &Service,
+        interrupted: &AtomicBool,
+    ) -> Result<Vec<&'a Node>, Error> {
         let name = &service.name;
         let users = groups_that_use(self.cluster, name);
         let restarts = changes(self.read, name, |change| change.cost == api::Cost::Restart);
@@ -162,58 +200,54 @@ impl Delivery<'_> {
                 held.count() > 0,
             )
         };
-        let failures = |status: &Status| group_of(status, name).map(|group| group.failures);
-        let mut tried = BTreeMap::new();
+        let has_new_root = self.deploys.contains_key(name) && service.has_check();
+        let (mut asked, mut running) = (BTreeSet::new(), Vec::new());
         loop {
-            // Query the nodes again: the group may have moved, and an instance that passed its
-            // trial without clients may fail under load.
+            // The group may have moved.
             let statuses = self.nodes.iter().map(|node| {
                 patiently(|| node.client.status()).map_err(|error| failed(node, error))
             });
             let statuses = statuses.collect::<Result<Vec<Status>, Error>>()?;
-            let has_failed = |status: &&Status| matches!(tried.get(&status.node), Some((true, before)) if failures(status) > *before);
-            if let Some(Status { node, .. }) = statuses.iter().find(has_failed) {
-                return Err(Error::refused(format!(
-                    "{node}: {name} has failed after its trial: see `kodo log --service {name}`"
-                )));
-            }
-            let is_due = |(_, status): &(&Node, &Status)| {
-                tried.is_empty()
-                    || (restarts && runs(status, name) && !tried.contains_key(&status.node))
+            let is_due = |(node, status): &(&Node, &Status)| {
+                let is_standby =
+                    has_new_root && self.cluster.runners().any(|runner| runner.name == node.name);
+                asked.is_empty()
+                    || (!asked.contains(&node.name)
+                        && (is_standby || (restarts && runs(status, name))))
             };
-            let Some((node, status)) = self
+            let Some((node, _)) = self
                 .nodes
                 .iter()
                 .zip(&statuses)
                 .filter(is_due)
                 .min_by_key(|(_, status)| rank(status))
             else {
-                return Ok(());
+                return Ok(running);
             };
-            tried.insert(
-                status.node.clone(),
-                (self.try_on(node, service, interrupted)?, failures(status)),
-            );
+            let (checked, probed) = self.await_trial(node, service, interrupted)?;
+            self.report(node, service, (checked, probed), asked.is_empty())?;
+            asked.insert(&node.name);
+            running.extend(probed.then_some(node));
         }
     }
 
-    /// Runs the trial of `service` on `node`, and prints the result. Returns `true` if the running
-    /// service passed its health check, and `false` if it was not tried while running.
-    fn try_on(
+    /// Runs the trial of `service` on `node`. Returns whether its check command has passed, and whether
+    /// the running service has passed its health check.
+    fn await_trial(
         &self,
         node: &Node,
         service: &Service,
         interrupted: &AtomicBool,
-    ) -> Result<bool, Error> {
+    ) -> Result<(bool, bool), Error> {
         let name = &service.name;
-        let is_restarted = self.is_restarted(name);
         let periods = self
             .cluster
             .services
             .iter()
             .map(|service| service.probe.interval + service.probe.timeout);
-        let patience =
-            started::restart_time(self.cluster) + periods.max().unwrap_or_default() * PROBES;
+        let patience = started::restart_time(self.cluster)
+            + CREATION
+            + periods.max().unwrap_or_default() * PROBES;
         let mut reminded_at = None;
         let mut poll = || {
             if interrupted.load(Ordering::Relaxed) {
@@ -240,51 +274,76 @@ impl Delivery<'_> {
             Ok(Some(passed)) => Ok(Ok(passed)),
             Err(failure) => Ok(Err(failure)),
         });
-        let Ok(outcome) = ended else {
-            return Err(Error::unknown(format!("the trial of {name} did not end")).at(&node.name));
-        };
-        let (checked, probed) = outcome?;
+        ended.map_err(|_| {
+            Error::unknown(format!("the trial of {name} did not end")).at(&node.name)
+        })?
+    }
+
+    /// Prints how a service has passed on a node, and what that leaves open.
+    fn report(
+        &self,
+        node: &Node,
+        service: &Service,
+        (checked, probed): (bool, bool),
+        is_first: bool,
+    ) -> Result<(), Error> {
+        let (name, is_restarted) = (&service.name, self.is_restarted(&service.name));
         let result = match (checked, probed) {
             (_, true) if is_restarted => "is healthy with the new version",
             (true, true) => "passed its check command, and is healthy with the new files",
             (false, true) => "is healthy with the new files",
-            (true, false) => "passed its check command; it was not tried while running",
+            (true, false) if is_first => "passed its check command; it was not tried while running",
+            (true, false) => "passed its check command",
             (false, false) => {
-                "was not tested: it has no check command, and could not be tried while running"
+                "was not tested: it passed no check command, and could not be tried while running"
             }
         };
         say(&format!("{}: {name} {result}\n", node.name));
-        if service.reload_signal.is_none()
-            && service.kind.root().is_some()
-            && probed
-            && !is_restarted
-        {
-            say(&format!(
-                "{name} has no `reload_signal`: files that it reads only at its start take effect at its next start, without a trial; see `restart_for_files`\n"
-            ));
+        // Earlier releases have no notes.
+        if let Ok(Message::Notes(notes)) = self.exchange(node, &Message::AskNotes(name.clone())) {
+            for note in notes.iter().filter(|_| !is_restarted || !probed) {
+                say(&format!("  {}\n", note.lines().map(printable).join("\n")));
+            }
         }
-        Ok(probed)
+        let is_testable =
+            is_restarted || service.has_check() || service.probe.kind != ProbeKind::Process;
+        if self.asked.strict && is_first && is_testable && !checked && !probed {
+            self.asked.skips(&format!("{name} was not tested"))?;
+        }
+        if service.kind.root().is_some() && probed && !is_restarted {
+            say(&match (service.reload_signal, checked) {
+                (None, _) => format!(
+                    "  files that it reads only when it starts take effect after `kodo restart {name}`; see also `restart_for_files`\n"
+                ),
+                (Some(_), false) => "  no check command has shown that it also starts with them: see `check_arguments`\n".into(),
+                (Some(_), true) => String::new(),
+            });
+        }
+        Ok(())
     }
 
     fn is_restarted(&self, name: &str) -> bool {
         self.restarted.iter().any(|service| service.name == name)
     }
 
-    /// Sends a sealed message to a node and returns the reply. Retries while the node is busy.
     fn exchange(&self, node: &Node, message: &Message) -> Result<Message, Error> {
-        let nonce = random().map_err(Error::refused)?;
-        let sealed = message.seal(self.key, nonce).map_err(|_| unexpected(node))?;
-        let begun = Instant::now();
-        let answer = loop {
-            match patiently(|| node.client.bytes("POST", api::FILES, &sealed)) {
-                Err(Failure::Uncertain(..))
-                    if begun.elapsed() < CREATION && node.client.status().is_ok() => {}
-                answer => break answer,
-            }
-        };
-        Message::open(answer.map_err(|error| failed(node, error))?, self.key)
-            .ok_or_else(|| unexpected(node))
+        exchange(node, self.key, message)
     }
+}
+
+/// Sends a sealed message to a node and returns the reply. Retries while the node is busy.
+fn exchange(node: &Node, key: &Key, message: &Message) -> Result<Message, Error> {
+    let nonce = random().map_err(Error::refused)?;
+    let sealed = message.seal(key, nonce).map_err(|_| unexpected(node))?;
+    let begun = Instant::now();
+    let answer = loop {
+        match patiently(|| node.client.bytes("POST", api::FILES, &sealed)) {
+            Err(Failure::Uncertain(..))
+                if begun.elapsed() < CREATION && node.client.status().is_ok() => {}
+            answer => break answer,
+        }
+    };
+    Message::open(answer.map_err(|error| failed(node, error))?, key).ok_or_else(|| unexpected(node))
 }
 
 /// Shows the sum of the bytes that the uploads report, until all of them have ended.

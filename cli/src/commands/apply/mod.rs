@@ -17,6 +17,7 @@ mod lab;
 mod lockout;
 mod peers;
 pub(super) mod report;
+pub(crate) mod rollback;
 mod roots;
 mod started;
 mod storage;
@@ -33,6 +34,7 @@ use kodo_config::words::and;
 use kodo_config::{Bundle, Cluster, Update, secrets};
 use kodo_engine::Key;
 use kodo_sealed::bundle::NONCE;
+use kodo_sealed::history::History;
 use kodo_sealed::manifest::{AnyUpdate, Manifest};
 use kodo_simulation::{self as simulation, Future, action};
 use kodo_sys::machine::random;
@@ -40,6 +42,7 @@ use kodo_sys::machine::random;
 use self::delivery::Delivery;
 use self::lab::Lab;
 use self::report::{Difference, Report};
+pub(crate) use self::rollback::Rollback;
 use self::roots::Deploys;
 use self::storage::{Stored, applied};
 use crate::cluster::access::Access;
@@ -80,6 +83,31 @@ pub(crate) struct Apply {
     /// The nodes are those of `kodo lab`: use its times.
     #[arg(long)]
     pub(crate) lab: bool,
+    /// Fail instead of warning if something is skipped: a container image or program that cannot be read,
+    /// or a test that cannot run.
+    #[arg(long)]
+    pub(crate) strict: bool,
+}
+
+impl Apply {
+    /// Reports something that the command has to skip.
+    fn skips(&self, what: &str) -> Result<(), Error> {
+        if self.strict {
+            return Err(Error::refused(what).hint("correct that, or leave out --strict"));
+        }
+        eprintln!("kodo: warning: {what}");
+        Ok(())
+    }
+}
+
+/// All that an update consists of.
+struct Content<'a> {
+    cluster: &'a Cluster,
+    bundle: Bundle,
+    served: &'a ServiceFiles,
+    deploys: Deploys,
+    /// The key of the active update, if content that a node lacks must come from the others.
+    active_key: Option<Key>,
 }
 
 /// Applies a file, or only shows what it would change. Returns whether there were differences.
@@ -105,8 +133,13 @@ pub(crate) fn run(asked: &Apply, mode: Mode, access: &Access) -> Result<bool, Er
     let served = ServiceFiles::read(&asked.file, &cluster).map_err(Error::refused)?;
     let places = access.places(&cluster)?;
     let nodes = nodes::find(&cluster, places, &login)?;
-    check_missing(asked, look_only, &nodes)?;
-    let differs = change(asked, mode, (&cluster, bundle, &served), &nodes, &login)?;
+    check_missing(asked, &format!("apply {}", asked.file.display()), look_only, &nodes)?;
+    let deploys = roots::build(asked, &cluster, &nodes.found)?;
+    if asked.strict && !nodes.take_manifests() {
+        asked.skips("a node runs an earlier release, which tests nothing")?;
+    }
+    let content = Content { cluster: &cluster, bundle, served: &served, deploys, active_key: None };
+    let differs = change(asked, mode, content, &nodes, &login)?;
     for node in nodes.found.iter().filter(|node| node.status.certificate_due && !look_only) {
         if node.client.status().is_ok_and(|status| status.certificate_due)
             && let Some(why) = certificates
@@ -128,16 +161,19 @@ pub(crate) fn store(file: &Path, yes: bool, nodes: &Nodes, login: &Login) -> Res
     let (cluster, bundle) = read(file, false, None).map_err(Error::refused)?;
     let served = ServiceFiles::read(file, &cluster).map_err(Error::refused)?;
     let asked = Apply { file: file.to_owned(), yes, ..Apply::default() };
-    change(&asked, Mode::Step, (&cluster, bundle, &served), nodes, login)?;
+    let deploys = Deploys::new();
+    let content = Content { cluster: &cluster, bundle, served: &served, deploys, active_key: None };
+    change(&asked, Mode::Step, content, nodes, login)?;
     let stored = Stored::awaited(&nodes.found);
     stored.is_everywhere().then_some(()).ok_or_else(|| Error::refused(stored.describe()))
 }
 
-/// Who changes the nodes: `kodo diff` does not, `kodo apply`, or another command.
+/// Who changes the nodes: `kodo diff` does not, `kodo apply`, `kodo rollback`, or another command.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum Mode {
     Look { json: bool },
     Apply,
+    Rollback,
     Step,
 }
 
@@ -146,7 +182,7 @@ pub(crate) enum Mode {
 fn change(
     asked: &Apply,
     mode: Mode,
-    (cluster, bundle, served): (&Cluster, Bundle, &ServiceFiles),
+    Content { cluster, bundle, served, deploys, active_key }: Content<'_>,
     nodes: &Nodes,
     login: &Login,
 ) -> Result<bool, Error> {
@@ -154,10 +190,6 @@ fn change(
     let statuses: Vec<_> = nodes.found.iter().map(|node| &node.status).collect();
     many_groups::allow(cluster.groups.len(), &statuses, true)?;
     let key = Key(random().map_err(Error::refused)?);
-    let deploys = match mode {
-        Mode::Step => Deploys::new(),
-        _ => roots::build(asked, cluster, &nodes.found)?,
-    };
     let sealed = seal(bundle, served, &deploys, cluster, nodes, &key)?;
     let read = verdicts(&nodes.found, &sealed, Step::Compare);
     if json
@@ -232,10 +264,14 @@ fn change(
     if look_only {
         return Ok(true);
     }
-    if !asked.yes && !agrees("Change all nodes to this file?") {
+    let question = match mode {
+        Mode::Rollback => "Return to the previous version?",
+        _ => "Change all nodes to this file?",
+    };
+    if !asked.yes && !agrees(question) {
         return Err(Error::refused("nothing was changed"));
     }
-    let leaves = |state| (mode == Mode::Apply).then(|| interrupt::leaves(state));
+    let leaves = |state| (mode != Mode::Step).then(|| interrupt::leaves(state));
     leaves("Nothing was applied. A node that is trying the change undoes it within a minute.");
     let step = match same_file {
         true => Step::Serve,
@@ -245,25 +281,29 @@ fn change(
         roots::all_deploy(&nodes.found) && changes(&read, &service.name, is_new_version)
     }));
     let delivery = Delivery {
+        asked,
         nodes: &nodes.found,
         key: &key,
+        active_key: active_key.as_ref(),
         cluster,
         served,
         deploys: &deploys,
         read: &read,
         restarted: &restarted,
     };
+    let mut tried = Vec::new();
     let prepared = match nodes.take_manifests() {
-        true => delivery.prepare(&sealed).map_err(unchanged),
+        true => delivery.prepare(&sealed, &mut tried).map_err(unchanged),
         false => Ok(()),
     };
     let mut filtering =
         nodes.found.iter().filter(|node| cluster.filter.is_some() && node.status.file != hash);
     let prepared = prepared.and_then(|()| {
-        peers::try_out(&nodes.found, &read, &sealed, &hash).map_err(unchanged)?;
+        peers::try_out(asked, &nodes.found, &read, &sealed, &hash).map_err(unchanged)?;
         filtering
             .try_for_each(|node| lockout::prevent(node, login, &sealed, &hash).map_err(unchanged))
     });
+    let prepared = prepared.and_then(|()| delivery.confirm(&tried).map_err(unchanged));
     if prepared.is_ok() {
         leaves("The change may be active already. Run the same command again to finish it.");
     }
@@ -306,6 +346,10 @@ fn change(
     let stored = Stored::awaited(&nodes.found);
     if known {
         started::wait(&nodes.found, cluster, &restarted).map_err(|error| error.followed_by( "The update is active, because it could not be tried first. Correct the file, or apply the previous one."))?;
+    }
+    if mode == Mode::Rollback {
+        say(&stored.describe());
+        return stored.result().map(|()| true);
     }
     say(&after(&asked.file, &stored, key_step(cluster, &read), nodes));
     say(&served.not_compared(nodes));
@@ -361,7 +405,12 @@ fn read(path: &Path, renew: bool, lab: Option<&Lab>) -> Result<(Cluster, Bundle)
 }
 
 /// A node that does not answer would keep the old file, so the operator must name it to go on.
-fn check_missing(asked: &Apply, look_only: bool, nodes: &Nodes) -> Result<(), Error> {
+fn check_missing(
+    asked: &Apply,
+    command: &str,
+    look_only: bool,
+    nodes: &Nodes,
+) -> Result<(), Error> {
     let silent = nodes.silent.join("\n  ");
     if nodes.found.is_empty() {
         return Err(Error::unknown(format!("no node answered\n  {silent}")).hint(NOBODY_ANSWERS));
@@ -384,9 +433,8 @@ fn check_missing(asked: &Apply, look_only: bool, nodes: &Nodes) -> Result<(), Er
         and(&left_out)
     ))
     .hint(format!(
-        "`kodo apply {}` when they are back; or now with {}: \
+        "`kodo {command}` when they are back; or now with {}: \
          they get it {} when they are back",
-        asked.file.display(),
         flags.join(" "),
         match nodes.share_updates() {
             true => "from the other nodes",
@@ -419,7 +467,10 @@ fn seal(
         let (key, listings) = (content_key.clone(), served.listings()?);
         let roots =
             deploys.iter().map(|(name, deploy)| (name.clone(), deploy.root.clone())).collect();
-        AnyUpdate::Listed(Manifest { number, bundle, key, listings, roots })
+        let clocks = nodes.iter().flat_map(|node| &node.status.clock);
+        let began_at = clocks.map(|clock| clock.time_ms).max().unwrap_or(0);
+        let history = History { began_at, ..History::default() };
+        AnyUpdate::Listed(Manifest { number, bundle, key, listings, roots, history })
     } else {
         AnyUpdate::Inline(Update { number: Some(number), bundle, files: served.inline(nodes)? })
     };
@@ -454,6 +505,10 @@ fn verdicts(nodes: &[Node], sealed: &[u8], step: Step) -> Result<Vec<FileRead>, 
             }
             Err(Failure::Refused(_, error)) => {
                 let _ = writeln!(refused, "{} refuses the file: {}", node.name, error.error);
+                // Another command may be on its way through the nodes.
+                if stage {
+                    break;
+                }
             }
             Err(failure) => {
                 unknown = true;

@@ -7,7 +7,7 @@ use std::time::Instant;
 use itertools::Itertools as _;
 use kodo_api::{self as api, FileRead, PEERING_TRIAL, PeeringTrial, TrialState};
 
-use super::patiently;
+use super::{Apply, patiently};
 use crate::cluster::client::Failure;
 use crate::cluster::nodes::Node;
 use crate::error::Error;
@@ -17,6 +17,7 @@ use crate::wait;
 /// Runs a trial of the new BGP settings on each node whose settings change: one node at a time, and
 /// the active nodes last. `read` has each node's list of changes.
 pub(super) fn try_out(
+    asked: &Apply,
     nodes: &[Node],
     read: &[FileRead],
     sealed: &[u8],
@@ -34,12 +35,12 @@ pub(super) fn try_out(
     };
     let mut changed =
         nodes.iter().zip(read).filter(has_changes).map(|(node, _)| node).sorted_by_key(is_active);
-    changed.try_for_each(|node| try_on(node, sealed, hash))
+    changed.try_for_each(|node| try_on(asked, node, sealed, hash))
 }
 
 /// Starts the trial on one node and waits for the result. A node that runs no trial only causes a
 /// warning.
-fn try_on(node: &Node, sealed: &[u8], hash: &str) -> Result<(), Error> {
+fn try_on(asked: &Apply, node: &Node, sealed: &[u8], hash: &str) -> Result<(), Error> {
     let name = &node.name;
     say(&format!(
         "{name}: trying the BGP peers, for up to {} s; changed sessions restart\n",
@@ -63,10 +64,9 @@ fn try_on(node: &Node, sealed: &[u8], hash: &str) -> Result<(), Error> {
                 return Ok(Err(Error::refused(format!("the routers do not accept {name} with the new settings, so the change was undone\n  {problems}")).hint("correct the file, or change the router first")));
             }
             Ok(None) if !has_begun && begun.elapsed() > PEERING_TRIAL / 2 => {
-                eprintln!(
-                    "kodo: warning: the peers were not tried: {name} runs an earlier release, or its bgp process is down"
-                );
-                return Ok(Ok(()));
+                return Ok(asked.skips(&format!(
+                    "the peers were not tried: {name} runs an earlier release, or its bgp process is down"
+                )));
             }
             Ok(_) | Err(Failure::Unreachable(_) | Failure::Uncertain(..)) => {}
             Err(failure) => return Ok(Err(failure.into())),

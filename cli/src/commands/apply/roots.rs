@@ -42,11 +42,11 @@ pub(super) fn build(asked: &Apply, cluster: &Cluster, nodes: &[Node]) -> Result<
             let why = format!(
                 "the root file system of {name} is not compared: a node runs an earlier release, and needs `kodo update`"
             );
-            match is_asked {
+            match is_asked || asked.strict {
                 true => return Err(Error::refused(why)),
                 false => eprintln!("note: {why}"),
             }
-        } else if is_asked || is_outdated(service, base, nodes) {
+        } else if is_asked || is_outdated(asked, service, base, nodes)? {
             let deploy = Deploy::build(cluster, service, base, lock.clone(), &mut Steps::new());
             deploys.insert(name.clone(), deploy.map_err(refused)?);
         }
@@ -68,22 +68,30 @@ fn reported<'a>(status: &'a Status, service: &str) -> Option<&'a ServiceRoot> {
 
 /// Whether a service's root must be rebuilt: its settings or source files have changed, the nodes
 /// have different roots, or a node has not installed the deployed content.
-fn is_outdated(service: &Service, base: &Path, nodes: &[Node]) -> bool {
+fn is_outdated(
+    asked: &Apply,
+    service: &Service,
+    base: &Path,
+    nodes: &[Node],
+) -> Result<bool, Error> {
     let roots =
         Vec::from_iter(nodes.iter().filter_map(|node| reported(&node.status, &service.name)));
-    // A service that is added again gets the root of the image.
-    let Some((root, own)) = roots.first().zip(service.kind.root()) else { return false };
+    let Some((root, own)) = roots.first().zip(service.kind.root()) else {
+        // A service that is added again would get the root of the image.
+        let mut all = nodes.iter().flat_map(|node| &node.status.active);
+        return Ok(all.any(|active| active.versions.contains_key(&service.name)));
+    };
     let lacks_content =
         root.deployed.is_some() && nodes.iter().any(|node| install(&node.status) != Install::Done);
     if !roots.iter().all_equal() || lacks_content || root.settings != api::hash(service.root_hash())
     {
-        return true;
+        return Ok(true);
     }
     match deploy::source(own, base) {
-        Ok(source) => root.source != api::hash(source),
+        Ok(source) => Ok(root.source != api::hash(source)),
         Err(error) => {
-            eprintln!("kodo: warning: {} keeps its root file system: {error}", service.name);
-            false
+            asked.skips(&format!("{} keeps its root file system: {error}", service.name))?;
+            Ok(false)
         }
     }
 }

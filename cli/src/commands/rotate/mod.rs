@@ -334,6 +334,7 @@ impl Rotation<'_> {
                 let Rotate { file, out, content, .. } = self.asked;
                 let image = image::for_update(file, out, content, self.tools);
                 let update = Update {
+                    replace_deploys: false,
                     image: Some(image.map_err(Error::refused)?),
                     served: None,
                     accept_outage: self.asked.accept_outage,

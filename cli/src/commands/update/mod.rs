@@ -11,10 +11,12 @@ mod served;
 #[cfg(test)]
 mod tests;
 
-use std::path::PathBuf;
+use std::io::IsTerminal as _;
+use std::path::{Path, PathBuf};
 use std::thread::{scope, sleep};
-use std::time::{Duration, Instant};
+use std::time::{Duration, Instant, UNIX_EPOCH};
 
+use itertools::Itertools as _;
 use kodo_api::{self as api, HaltKind, NETWORK, Order, Status};
 use kodo_engine::Key;
 use kodo_sealed::member_token;
@@ -29,7 +31,8 @@ use crate::cluster::access::{Access, Target};
 use crate::cluster::client::{Authority, Client, Failure, Login};
 use crate::cluster::many_groups;
 use crate::error::Error;
-use crate::output::terminal::{Progress, say};
+use crate::output::terminal::{Progress, agrees, say};
+use crate::output::text::minute;
 
 /// Pause between two polls.
 const LOOK: Duration = Duration::from_secs(1);
@@ -50,6 +53,9 @@ pub(crate) struct Update {
     /// Send the image, with all its secrets, unencrypted to nodes that run release 0.1.0.
     #[arg(long)]
     pub(crate) allow_clear_text: bool,
+    /// Let an older image replace the versions that `kodo apply` has deployed since, if it cannot keep them.
+    #[arg(long)]
+    pub(crate) replace_deploys: bool,
     /// Install nothing: dismiss reported rollbacks, and images that were uploaded but not booted.
     #[arg(long, conflicts_with_all = ["image", "served", "accept_outage"])]
     pub(crate) clear: bool,
@@ -116,6 +122,7 @@ pub(crate) fn in_order(asked: &Update, nodes: Vec<Authority>, login: &Login) -> 
         None => many_groups::allow_old_image(&statuses),
     }?;
     say(&upgrade.forecast(&peers));
+    upgrade.protect_deploys(asked, path, &statuses)?;
     loop {
         match machine.step(begun.elapsed(), &reports) {
             Action::Wait(what) => {
@@ -206,6 +213,39 @@ impl Upgrade<'_> {
             configuration.as_ref()?.replaces(&peer.client(self.login), peer.status.as_ref()?, key)
         });
         [warnings.clone(), replaced.unwrap_or_default(), self.overridden(peers, false)].concat()
+    }
+
+    /// Says what becomes of the deployed versions, and asks before one may go backwards. The file's time
+    /// shows that an image is older than a deploy, but not the opposite: it may be a copy.
+    fn protect_deploys(
+        &self,
+        asked: &Update,
+        path: &Path,
+        statuses: &[&Status],
+    ) -> Result<(), Error> {
+        let Some(configuration) = &self.image.configuration else { return Ok(()) };
+        let written = path.metadata().and_then(|file| file.modified()).ok();
+        let written = written.and_then(|time| time.duration_since(UNIX_EPOCH).ok());
+        let all = statuses.iter().flat_map(|status| configuration.deploys(status));
+        for (name, time, fate) in all.unique_by(|(name, ..)| *name) {
+            let deploy = format!("the version of {name} that was deployed {}", minute(time));
+            let precedence::Fate::Replaced { by_older } = fate else {
+                say(&format!("note: {deploy} stays, because the image has an older one\n"));
+                continue;
+            };
+            say(&format!("note: the image replaces {deploy} by its own\n"));
+            let is_older = by_older || written.is_some_and(|written| written.as_secs() < time);
+            let is_accepted = asked.replace_deploys
+                || match std::io::stdin().is_terminal() {
+                    true => agrees("Replace it?"),
+                    false => !is_older,
+                };
+            if !is_accepted {
+                return Err(Error::refused(format!("{name} could go back to an older version, so nothing was changed"))
+                    .hint("build the image from the current files, for old packages with --lock; or add --replace-deploys"));
+            }
+        }
+        Ok(())
     }
 
     fn overridden(&self, peers: &[Peer], is_installed: bool) -> String {

@@ -5,12 +5,14 @@
 
 use std::collections::BTreeMap;
 
-use kodo_api::{self as api, ActiveConfiguration, FileRead, ServiceRoot, Status};
+use itertools::Itertools as _;
+use kodo_api::{self as api, ActiveConfiguration, FileRead, ServiceRoot, ServiceVersion, Status};
 use kodo_config::files::{self, Listing, is_certificate};
 use kodo_config::words::and;
 use kodo_config::{Bundle, Cluster};
 use kodo_engine::Key;
 use kodo_sealed::bundle::whole;
+use kodo_sealed::history::describe;
 use kodo_sealed::manifest::{AnyUpdate, Manifest};
 use kodo_sealed::root::{self, Roots};
 use kodo_sys::machine::random;
@@ -25,8 +27,20 @@ pub(super) struct Configuration {
     bundle: Bundle,
     listings: BTreeMap<String, Listing>,
     roots: Roots,
+    /// Whether its release keeps the versions that were deployed after it.
+    keeps_deploys: bool,
     /// What a node reports that runs it.
     active: ActiveConfiguration,
+}
+
+/// What an image does to a deployed version.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Fate {
+    Stays,
+    /// `by_older`: the nodes know that the image's version is older.
+    Replaced {
+        by_older: bool,
+    },
 }
 
 impl Configuration {
@@ -50,12 +64,41 @@ impl Configuration {
             files: digests.into_iter().map(|(name, digest)| (name, api::hash(digest))).collect(),
             applied: None,
             roots: None,
+            versions: BTreeMap::new(),
         };
         let root = |name: &String| {
             Some((name.clone(), whole(image.get(&format!("{}/{name}", &root::DIRECTORY[1..]))?)?))
         };
         let roots = cluster.services.iter().filter_map(|service| root(&service.name)).collect();
-        Some(Configuration { bundle, listings, roots, active })
+        let marker = format!("{}/{}", &root::DIRECTORY[1..], root::KEEPS_DEPLOYS);
+        let keeps_deploys = image.contains_key(&marker);
+        Some(Configuration { bundle, listings, roots, keeps_deploys, active })
+    }
+
+    /// The services whose deployed version differs from the image's.
+    pub(super) fn deploys<'s>(&self, status: &'s Status) -> Vec<(&'s String, u64, Fate)> {
+        let Some(active) = &status.active else { return Vec::new() };
+        // An earlier release may not know a key of the applied cluster file.
+        let keeps_all =
+            self.keeps(active) && (self.keeps_deploys || active.file == self.active.file);
+        let compare = |(name, deployed): (&'s String, &'s ServiceVersion)| {
+            let time = deployed.deployed_at.filter(|_| !deployed.id.is_empty())?;
+            let own = describe(self.roots.get(name)?, self.listings.get(name), None);
+            let keeps_root = own.origin == deployed.origin
+                || (self.keeps_deploys && own.has_older_root(deployed))
+                || (keeps_all && deployed.older_images.iter().rev().take(3).contains(&own.root));
+            let keeps_files = own.files == deployed.files
+                || (self.keeps_deploys && own.has_older_files(deployed))
+                || keeps_all;
+            let fate = if keeps_root && keeps_files {
+                Fate::Stays
+            } else {
+                Fate::Replaced { by_older: own.is_older(deployed) }
+            };
+            let differs = (&own.origin, &own.files) != (&deployed.origin, &deployed.files);
+            differs.then_some((name, time, fate))
+        };
+        active.versions.iter().filter_map(compare).collect()
     }
 
     /// A note that names the nodes on which an applied configuration overrides the image's. Empty
@@ -98,12 +141,18 @@ impl Configuration {
             None if active.files != self.active.files => vec!["the services' files".to_owned()],
             None => Vec::new(),
         };
+        // Nodes that report versions get a question instead.
         let is_other = |(name, root): &(&String, &ServiceRoot)| {
-            self.roots.get(*name).is_none_or(|own| api::hash(own.source) != root.source)
+            active.versions.is_empty()
+                && self.roots.get(*name).is_none_or(|own| api::hash(own.source) != root.source)
         };
         changes.extend(deployed(active).filter(is_other).map(|(name, _)| {
             format!("service {name}: the image has another version than was deployed")
         }));
+        for (name, ..) in self.deploys(status).into_iter().filter(|(.., fate)| *fate == Fate::Stays)
+        {
+            changes.retain(|change| !change.starts_with(&format!("service {name}: files")));
+        }
         let lines: String = changes.iter().map(|change| format!("  {change}\n")).collect();
         (!changes.is_empty()).then(|| {
             format!(
@@ -135,6 +184,7 @@ impl Configuration {
             key: Key(random().ok()?),
             listings: self.listings.clone(),
             roots: BTreeMap::new(),
+            history: Default::default(),
         });
         let running = u64::from_str_radix(&active.file, 16).ok()?;
         let sealed = update.seal(key, &[running], random().ok()?).ok()?;

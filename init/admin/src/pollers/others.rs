@@ -40,6 +40,11 @@ impl Heard {
         let heard = self.all();
         for node in &mut status.nodes {
             let theirs = heard.iter().find(|(name, _)| **name == *node.name);
+            node.versions = match theirs {
+                _ if node.name == status.node => active.versions.clone(),
+                Some((_, (_, report))) => report.active.versions.clone(),
+                None => BTreeMap::new(),
+            };
             // An older answer does not account for an update applied since.
             if let Some((_, (Some(ours), PeerReport { active: theirs, .. }))) = theirs
                 && *ours == active

@@ -290,7 +290,7 @@ async fn active(State(app): Shared, _: Member) -> Answer<api::PeerReport> {
     Ok(Json(api::PeerReport { active, release: app.config().release.clone(), degraded_bonds }))
 }
 
-async fn update(State(app): Shared, _: Member) -> Result<Bytes, Failure> {
+async fn update(State(app): Shared, _: OperatorOrMember) -> Result<Bytes, Failure> {
     let update = app.node.told().update.clone();
     update.ok_or_else(|| {
         Failure::new(

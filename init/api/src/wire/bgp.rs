@@ -6,7 +6,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 
 /// The time in which the peers of a staged cluster file must establish their sessions.
-pub const PEERING_TRIAL: Duration = Duration::from_secs(20);
+pub const PEERING_TRIAL: Duration = kodo_node::trial::PEERS;
 
 /// The trial of a staged file's peers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

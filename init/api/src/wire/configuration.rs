@@ -4,12 +4,12 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-use crate::{Applied, DegradedBond, KeyStep};
+use crate::{Applied, DegradedBond, KeyStep, ServiceVersion};
 
 /// `GET`: the node's [`PeerReport`]. For other nodes.
 pub const ACTIVE: &str = "/v1/active";
 
-/// `GET`: the sealed update that led to the active configuration. For other nodes.
+/// `GET`: the sealed update that led to the active configuration. For other nodes and `kodo rollback`.
 pub const ACTIVE_UPDATE: &str = "/v1/active/update";
 
 /// `POST`: stages a sealed update.
@@ -53,6 +53,9 @@ pub struct ActiveConfiguration {
     /// The root file system of each service that has one; absent from an older node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub roots: Option<BTreeMap<String, ServiceRoot>>,
+    /// The version of each such service in the node's image; absent before 0.6.0.
+    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
+    pub versions: BTreeMap<String, ServiceVersion>,
 }
 
 /// The version of a service's root file system.
@@ -68,10 +71,18 @@ pub struct ServiceRoot {
 }
 
 impl ActiveConfiguration {
-    /// Whether a node with this configuration missed an update that the node with `other` has.
+    /// Whether a node with this configuration missed an update that the node with `other` has,
+    /// or a deploy.
     #[must_use]
     pub fn misses(&self, other: &ActiveConfiguration) -> bool {
-        self.image == other.image && self.number < other.number
+        let is_behind = self.image == other.image && self.number < other.number;
+        self.has_older_version(other) || (is_behind && !other.has_older_version(self))
+    }
+
+    fn has_older_version(&self, other: &ActiveConfiguration) -> bool {
+        self.versions.iter().any(|(service, own)| {
+            other.versions.get(service).is_some_and(|theirs| own.is_older(theirs))
+        })
     }
 }
 

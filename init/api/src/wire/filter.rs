@@ -8,7 +8,7 @@ use serde::{Deserialize, Serialize};
 /// `GET`: [`Filter`].
 pub const FILTER: &str = "/v1/filter";
 /// How long the rules of a staged cluster file decide who reaches the API.
-pub const FILTER_TRIAL: Duration = Duration::from_secs(12);
+pub const FILTER_TRIAL: Duration = kodo_node::trial::FILTER.saturating_mul(2);
 
 /// The rules in force on one node.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

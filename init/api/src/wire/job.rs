@@ -14,4 +14,13 @@ pub struct Job {
     pub last_success: Option<u64>,
     /// The seconds without a successful run after which it is overdue; null without a `max_age`.
     pub max_age: Option<u64>,
+    /// Why its last run has failed; null if it has not.
+    #[serde(default)]
+    pub failure: Option<String>,
+    /// When it is next due, in seconds since 1970; null from an older node.
+    #[serde(default)]
+    pub next: Option<u64>,
+    /// Whether it runs now.
+    #[serde(default)]
+    pub is_running: bool,
 }

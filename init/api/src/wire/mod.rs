@@ -13,8 +13,8 @@ mod filter;
 mod group;
 mod holdup;
 mod image;
-#[cfg(feature = "json")]
 mod job;
+#[cfg(feature = "json")]
 mod json;
 mod keys;
 mod limit;
@@ -26,6 +26,7 @@ mod overview;
 mod problem;
 mod status;
 mod timeouts;
+mod version;
 mod volume;
 
 pub use self::acme::*;
@@ -52,4 +53,5 @@ pub use self::overview::*;
 pub use self::problem::*;
 pub use self::status::*;
 pub use self::timeouts::*;
+pub use self::version::*;
 pub use self::volume::*;

@@ -95,6 +95,9 @@ pub struct Node {
     /// Services for which it has other files than the node that answers.
     #[serde(default)]
     pub other_files: Vec<String>,
+    /// The versions of its services, if it has answered.
+    #[serde(default, skip_serializing_if = "std::collections::BTreeMap::is_empty")]
+    pub versions: std::collections::BTreeMap<String, crate::ServiceVersion>,
     /// Its bonds that have lost members. Those of another node are known within ten seconds.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub degraded_bonds: Vec<DegradedBond>,

@@ -27,17 +27,6 @@ impl Cluster {
     #[must_use]
     pub fn changes_on(&self, image: &Cluster, old: &Cluster) -> Vec<Change> {
         let mut lacking = self.changes(image);
-        for Change { place, takes, .. } in
-            lacking.iter_mut().filter(|change| change.takes == Takes::Deploy)
-        {
-            let root = |file: &Cluster| {
-                Some(file.services.iter().find(|service| service.name == place.name)?.root_hash())
-            };
-            // A service that is added again gets the root of the image.
-            if root(old).is_none() && root(self) != root(image) {
-                *takes = Takes::Images;
-            }
-        }
         lacking.retain(|change| change.takes == Takes::Images);
         // These keys describe the image, whatever an applied file has for them.
         let old = Cluster { image: image.image.clone(), firmware: image.firmware, ..old.clone() };

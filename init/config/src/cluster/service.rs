@@ -261,6 +261,9 @@ pub(super) fn hash_newer_settings(services: &[Service], hash: &mut Hash) {
                 .collect();
             hash.add("application", &(name, service.layout(), &probe.host, jobs));
         }
+        for job in jobs.iter().filter(|job| job.time_zone.is_some()) {
+            hash.add("time zone", &(name, &job.name, &job.time_zone));
+        }
         for job in jobs.iter().filter(|job| job.max_age.is_some()) {
             hash.add("max age", &(name, &job.name, job.max_age));
         }

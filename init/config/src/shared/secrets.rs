@@ -33,7 +33,23 @@ pub type Loader<'a> = &'a dyn Fn(FileKind, &str) -> Result<String, String>;
 /// byte-order mark never becomes part of a secret.
 pub fn beside(cluster_file: &Path) -> impl Fn(FileKind, &str) -> Result<String, String> {
     let directory = cluster_file.parent().map(Path::to_path_buf).unwrap_or_default();
-    move |_, path| text::read(&directory.join(path))
+    move |kind, path| match path.strip_prefix(TIME_ZONE).filter(|_| kind == FileKind::Recipe) {
+        Some(name) => zone_rule(name),
+        None => text::read(&directory.join(path)),
+    }
+}
+
+/// With a zone's name after it, this stands for a file with that zone's rule. Nodes have no zone files, so
+/// they get it as they get a recipe.
+pub(crate) const TIME_ZONE: &str = "time zone:";
+
+/// The last line of a zone file (RFC 9636, section 3.3).
+fn zone_rule(name: &str) -> Result<String, String> {
+    let path = format!("/usr/share/zoneinfo/{name}");
+    let file = std::fs::read(&path).map_err(|error| format!("{path}: {error}"))?;
+    let rule = file.rsplit(|byte| *byte == b'\n').nth(1).filter(|rule| !rule.is_empty());
+    let rule = rule.filter(|_| file.starts_with(b"TZif")).ok_or(format!("{path} has no rule"))?;
+    Ok(String::from_utf8_lossy(rule).into_owned())
 }
 
 /// A loader's answer for a [`FileKind::Sealed`] that it does not read on purpose. That is not an error.

@@ -147,6 +147,11 @@ impl Engine {
         self.groups.get(group.index()).map(|group| group.claim).unwrap_or_default()
     }
 
+    /// Whether this node must give a group up at once, because another node may take it.
+    pub fn is_yielding(&self, group: GroupId) -> bool {
+        self.groups[group.index()].yielding
+    }
+
     /// A group as seen from here.
     pub fn group(&self, id: GroupId) -> GroupStatus {
         let Some(group) = self.groups.get(id.index()) else {

@@ -39,7 +39,7 @@ impl Pid1 {
         if !self.bgp.peerings.is_empty() {
             self.processes.try_send(
                 Process::Admin,
-                &FromNode::Peerings(self.bgp.peerings.clone(), self.bgp.trial.clone()),
+                &FromNode::Peerings(self.bgp.peerings.clone(), self.trial.peers.clone()),
             );
         }
     }
@@ -75,6 +75,9 @@ impl Pid1 {
             Some((FromBgp::Sessions(sessions), _)) => {
                 self.log_peerings(&sessions.peerings);
                 self.give(Input::Speaker(Speaker::Heard(sessions.is_heard)));
+                if let Some((evidence, down)) = sessions.trial.clone() {
+                    self.judge_peers(evidence, down);
+                }
                 self.bgp = sessions;
                 self.publish_peerings();
             }

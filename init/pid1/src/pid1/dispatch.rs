@@ -179,7 +179,7 @@ impl Pid1 {
     pub(super) fn after_end(&mut self, process: Process, channel: Option<Channel>, why: &str) {
         match process {
             Process::Disk => self.handle_partition_loss(),
-            Process::Files => self.handle_files_exit(),
+            Process::Files => self.tell_trial(kodo_node::trial::News::Cancel),
             // The next proxy helper raises the fault again if it persists.
             Process::Proxy => _ = self.faults.remove(|fault| fault.reason == Reason::Proxy),
             Process::Bgp => self.give(Input::Speaker(Speaker::Ended)),

@@ -8,7 +8,6 @@ use kodo_node::io::{Input, Token};
 use kodo_processes::Process;
 use kodo_processes::admin::FromNode;
 use kodo_processes::dev::{FromDev, ToDev};
-use kodo_processes::files::Verdict;
 use kodo_processes::net::{FromNet, Part};
 use kodo_processes::svc::FromSvc;
 use kodo_sys::clock;
@@ -54,7 +53,7 @@ impl Pid1 {
                 self.report_port_to_balancer(port, index);
             }
             FromNet::Unusable(part, why) => self.set_net_fault(part, Some(&why)),
-            FromNet::RingsUnchanged(text) => self.note(&Class::WARN, &text),
+            FromNet::Warning(text) => self.note(&Class::WARN, &text),
             FromNet::Queues(nic, queues) => {
                 _ = self.processes.try_send(
                     Process::Admin,
@@ -96,7 +95,13 @@ impl Pid1 {
             }
             FromSvc::ChildEnded(child, why) => self.handle_exit(child, &why),
             FromSvc::RunEnded(service) => self.give(Input::Run(service, false)),
-            FromSvc::Job { volume, title, record } => self.store_job(&volume, title, record),
+            FromSvc::Job { volume: Some(volume), title, record } => {
+                self.store_job(&volume, title, record);
+            }
+            FromSvc::Job { volume: None, title, record } => {
+                self.mark_job(&title, record.failure.is_some());
+                self.drain();
+            }
             FromSvc::LastOutput(lines) => {
                 if let Some(disk) = &mut self.slots {
                     disk.output = lines;
@@ -105,7 +110,11 @@ impl Pid1 {
             FromSvc::Certificate(service, days) => {
                 self.reload.files.record_file_expiry(service, days);
             }
-            FromSvc::Quoted(trial, why) => self.send_verdict(trial, Verdict::Refused(why)),
+            FromSvc::Quoted(token, why) => {
+                self.undo_files(token, Some(why));
+                self.drain();
+            }
+            FromSvc::Checked(token, check, lines) => self.handle_checked(token, check, lines),
             FromSvc::Reloaded(service, found) => self.handle_reloaded(service, found),
             FromSvc::Log(class, text) => self.note(&class, &text),
             FromSvc::Fault(reason, subject, cause) => {

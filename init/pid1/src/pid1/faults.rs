@@ -6,6 +6,7 @@
 use kodo_api::{Fault, Reason};
 use kodo_processes::Process;
 use kodo_processes::admin::FromNode;
+use kodo_processes::plan::Duties;
 
 use super::Pid1;
 
@@ -46,11 +47,45 @@ impl Faults {
     }
 }
 
+/// The titles of all jobs: `SERVICE/JOB`.
+fn jobs(duties: &Duties) -> impl Iterator<Item = String> {
+    let services = duties.services.iter().flatten();
+    services.flat_map(|setup| setup.jobs.iter().map(|job| format!("{}/{}", setup.name, job.name)))
+}
+
+/// Whether the cluster file has the subject of a fault. A check may end after that was removed.
+fn has_subject(duties: &Duties, reason: Reason, subject: &str) -> bool {
+    match reason {
+        Reason::Bmc => {
+            duties.fences.iter().any(|node| node.name == subject && !node.devices.is_empty())
+        }
+        Reason::ServiceFailing | Reason::DirectoryFull => {
+            duties.services.iter().flatten().any(|setup| setup.name == subject)
+        }
+        Reason::JobFailed | Reason::JobOverdue => jobs(duties).any(|title| title == subject),
+        _ => true,
+    }
+}
+
 impl Pid1 {
+    /// Ends the faults whose subjects were in the `old` cluster file, and are not in the active one.
+    pub(super) fn forget_removed(&mut self, old: &Duties) {
+        for Fault { reason, subject, .. } in self.faults.all.clone() {
+            if !has_subject(&self.plan.duties, reason, &subject) {
+                self.set_fault(reason, &subject, None);
+            }
+        }
+        for title in jobs(old) {
+            if !has_subject(&self.plan.duties, Reason::JobFailed, &title) {
+                self.mark_job(&title, false);
+            }
+        }
+    }
+
     /// Raises a fault with this cause, or with `None` clears it. Logs only its beginning and its end.
     pub(super) fn set_fault(&mut self, reason: Reason, subject: &str, cause: Option<&str>) {
         let fault = Fault::new(reason, subject, cause.unwrap_or_default());
-        if cause.is_some() {
+        if cause.is_some() && has_subject(&self.plan.duties, reason, subject) {
             if self.faults.insert(fault.clone()) {
                 self.note(&reason.raised(), &fault.to_string());
             }

@@ -55,9 +55,6 @@ impl Pid1 {
 
     /// Gives the child the controllers of a new cluster file. Starts it for the first ones.
     pub(super) fn renew_fences(&mut self) {
-        for node in self.plan.duties.fences.iter().filter(|node| node.devices.is_empty()) {
-            self.faults.remove(|fault| fault.is(Reason::Bmc, &node.name));
-        }
         let setup = ToFence::Setup(self.plan.duties.fences.clone());
         if !self.processes.try_send(Process::Fence, &setup) {
             self.restart(Process::Fence);

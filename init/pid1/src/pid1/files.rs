@@ -14,6 +14,7 @@ use std::time::Duration;
 use kodo_api::{Applied, Install, Reason, Storage};
 use kodo_node::fact::Class;
 use kodo_node::io::{Action, Input, ServiceId, Token};
+use kodo_node::trial::{Caveat, News};
 use kodo_processes::Process;
 use kodo_processes::files::{DISK_TIMEOUT, FromFiles, Report, ToFiles};
 use kodo_processes::probe::Routes;
@@ -21,7 +22,7 @@ use kodo_processes::svc::{Readiness, ToSvc};
 use kodo_settings::image::Digests;
 use kodo_sys::{AsFd, clock, seqpacket};
 
-use self::reloader::{Output, Reloader};
+use self::reloader::Reloader;
 use super::Pid1;
 
 /// Time without progress after which the helper is not waited for. It reports a hanging disk first.
@@ -70,13 +71,9 @@ impl Files {
         service.reloader.handle_check_start(clock::boottime());
     }
 
-    /// Whether this service is being tried with new files.
-    pub(super) fn is_on_trial(&mut self, id: ServiceId) -> bool {
-        self.service(id).reloader.is_on_trial()
-    }
-
-    fn reloaders(&mut self) -> impl Iterator<Item = &mut Reloader> {
-        self.services.values_mut().map(|service| &mut service.reloader)
+    /// A route of a proxy that had no server at its last health check.
+    pub(super) fn unserved_route(&self, id: ServiceId) -> &str {
+        self.services.get(&id.0).map_or("", |service| &service.routes.example)
     }
 
     /// Has a service read its files again.
@@ -163,27 +160,13 @@ impl Pid1 {
         match message {
             FromFiles::Done(token, result) => self.answer_done(token, result),
             FromFiles::Reload(id) => files.request_reload(id),
-            FromFiles::Try(id, number, period) => {
-                files.service(id).reloader.handle_trial(clock::boottime(), number, period);
-            }
-            FromFiles::Installed(number, is) => {
-                files.reloaders().for_each(|reloader| reloader.handle_installed(number, is));
-            }
-            FromFiles::TryVersions(number) => {
-                let versions: Option<Vec<_>> =
-                    memory.and_then(|memory| kodo_channel::memory::decode(memory).ok());
-                self.try_versions(number, &versions.unwrap_or_default());
-            }
-            FromFiles::EndTrials => self.end_trials(),
+            FromFiles::Try => self.try_service(memory),
+            FromFiles::Reminder => self.tell_trial(News::Reminder),
+            FromFiles::Cancel => self.tell_trial(News::Cancel),
+            FromFiles::Applied(token, result) => self.handle_installed(token, result),
             FromFiles::Report(report) => self.files_reported(report),
             FromFiles::Log(class, text) => self.note(&class, &text),
         }
-    }
-
-    /// Ends the trials of a files helper that has exited.
-    pub(super) fn handle_files_exit(&mut self) {
-        self.reload.files.reloaders().for_each(Reloader::cancel_trial);
-        self.end_trials();
     }
 
     /// Sends the active update to a restarted files helper, which has undone any trial by then.
@@ -295,10 +278,10 @@ impl Pid1 {
     pub(super) fn observe(&mut self, input: &Input<'_>) {
         let files = &mut self.reload.files;
         match *input {
-            Input::Exited(id, exit) => {
+            Input::Exited(id, _) => {
                 let service = files.service(id);
                 (service.days, service.days_of_files) = (None, None);
-                service.reloader.handle_exit(exit);
+                service.reloader.handle_stop();
                 self.certificate_seen(id, None);
             }
             Input::Probed(token, result) => {
@@ -308,13 +291,15 @@ impl Pid1 {
                 else {
                     return;
                 };
-                let routes = core::mem::take(&mut service.routes);
-                service.reloader.handle_check(clock::boottime(), result.map(|_| routes));
+                let is_current = service.reloader.handle_check(clock::boottime(), result.is_ok());
+                let Routes { unserved, unchecked, .. } = service.routes;
+                let caveat = Caveat { is_early: !is_current || unchecked, unserved };
                 let days = service.days.into_iter().chain(service.days_of_files).min();
                 // A failed check may not have seen the certificate.
                 if result.is_ok() || days.is_some() {
                     self.certificate_seen(ServiceId(id), days);
                 }
+                self.answer_trial(News::Caveat(caveat));
             }
             _ => {}
         }
@@ -329,29 +314,17 @@ impl Pid1 {
                 &Class::WARN,
                 &format!("service {}: it ignores its `reload_signal`", setup.name),
             );
+            self.tell_trial(News::SignalIgnored(id));
         }
     }
 
-    /// Sends the reload signals and trial verdicts that are due. Called in every turn of the loop.
+    /// Sends the reload signals that are due. Called in every turn of the loop.
     pub(super) fn drive_reloads(&mut self, now: Duration) {
         for (id, Observed { reloader, .. }) in &mut self.reload.files.services {
-            while let Some(output) = reloader.poll(now) {
-                match output {
-                    Output::Signal(needs) => {
-                        if !self
-                            .processes
-                            .try_send(Process::Svc, &ToSvc::Reload(ServiceId(*id), needs))
-                        {
-                            reloader.handle_unsent(now);
-                        }
-                    }
-                    // Without a verdict, the operator's command times out, and the files are rolled back.
-                    Output::Verdict(number, verdict) => {
-                        _ = self
-                            .processes
-                            .try_send(Process::Files, &ToFiles::Verdict(number, verdict));
-                    }
-                }
+            if let Some(needs) = reloader.poll(now)
+                && !self.processes.try_send(Process::Svc, &ToSvc::Reload(ServiceId(*id), needs))
+            {
+                reloader.handle_unsent(now);
             }
         }
     }

@@ -5,9 +5,10 @@ use std::time::Duration;
 use kodo_api::{ForwardedTable, Reason};
 use kodo_node::fact::Class;
 use kodo_node::io::{Token, VipIndex};
+use kodo_node::trial::News;
 use kodo_processes::Process;
 use kodo_processes::admin::FromNode;
-use kodo_processes::filter::{FromConntrack, ToConntrack, ToFilter};
+use kodo_processes::filter::{FromConntrack, FromFilter, ToConntrack, ToFilter};
 use kodo_processes::plan::Plan;
 use kodo_sys::clock;
 
@@ -75,8 +76,12 @@ impl Pid1 {
 
     /// Receives one message from the filter helper, and logs an alert if it reports a failure.
     pub(super) fn filter_event(&mut self) {
-        if let Some((Some(why), _)) = self.hear::<Option<String>>(Process::Filter) {
-            self.note(&Reason::Rules.raised(), &why);
+        match self.hear(Process::Filter) {
+            Some((FromFilter::Loaded(Some(why)), _)) => self.note(&Reason::Rules.raised(), &why),
+            Some((FromFilter::Tried(token, is_tried), _)) => {
+                self.tell_trial(News::Done(token, is_tried));
+            }
+            Some((FromFilter::Loaded(None), _)) | None => {}
         }
     }
 

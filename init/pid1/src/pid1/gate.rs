@@ -4,14 +4,16 @@
 //! a memory page that the kernel's BPF programs read: no system call, no wait, no failure. Until
 //! the net helper has sent that page, the values are only kept here.
 
+use std::net::Ipv4Addr;
 use std::os::fd::{AsFd, OwnedFd};
 
 use kodo_api::Reason;
-use kodo_node::io::{Input, Passage, VipIndex};
+use kodo_node::io::{Input, Passage, ServiceId, VipIndex};
 use kodo_node::limits::VIPS;
 use kodo_processes::Process;
 use kodo_processes::net::ToNet;
-use kodo_sys::gate::{PEERINGS, Slots};
+use kodo_sys::gate::{Deferred, PEERINGS, Slots};
+use kodo_sys::port_guard::{Port, Use};
 
 use super::Pid1;
 
@@ -69,6 +71,31 @@ impl Pid1 {
     pub(super) fn renew_gate(&mut self) {
         // If the helper takes no requests it is stuck, and its overdue answers show that.
         let _ = self.processes.send(Process::Net, &ToNet::Gate(self.plan.duties.vips.clone()));
+    }
+
+    /// The TCP ports on which a service listens.
+    pub(super) fn ports_of(&self, id: ServiceId) -> impl Iterator<Item = u16> {
+        let uses = self.plan.duties.service(id).into_iter().flat_map(|setup| &setup.ports.uses);
+        uses.filter_map(|granted| match granted {
+            Use::Bind(Port::Tcp(port), None) => Some(*port),
+            // Only a proxy has that address, beside those of its VIPs.
+            Use::Bind(Port::Tcp(port), Some(address)) if *address == Ipv4Addr::UNSPECIFIED => {
+                Some(*port)
+            }
+            _ => None,
+        })
+    }
+
+    /// Lets the new clients of restarting services wait. Their health checks and hooks need not.
+    pub(super) fn defer(&self) {
+        let ports = |id| {
+            let own = self.plan.duties.service(id).map_or(0, |setup| setup.identity.user);
+            let users = [own, kodo_processes::spawn::user(Process::Probe)];
+            self.ports_of(id).map(move |port| Deferred { port, users })
+        };
+        let order = ToNet::Defer(self.node.deferred().flat_map(ports).collect());
+        // If the helper takes no requests it is stuck, and its overdue answers show that.
+        let _ = self.processes.send(Process::Net, &order);
     }
 
     /// The net helper has loaded the gate.

@@ -36,6 +36,7 @@ mod slots;
 mod stalls;
 mod storage;
 mod supervise;
+mod trial;
 mod versions;
 mod volume;
 mod watchdog;
@@ -124,6 +125,7 @@ pub(crate) struct Pid1 {
     processes: Processes,
     faults: faults::Faults,
     services: services::Services,
+    trial: trial::Trial,
     versions: versions::Versions,
     /// Whether all drivers are loaded, so that helpers may look for their disks.
     has_drivers: bool,
@@ -186,6 +188,7 @@ impl Pid1 {
             processes: parts.processes,
             faults: faults::Faults::default(),
             services: services::Services::default(),
+            trial: trial::Trial::default(),
             versions: versions::Versions::default(),
             has_drivers: false,
             devices: Vec::new(),

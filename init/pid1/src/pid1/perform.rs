@@ -52,7 +52,7 @@ impl Pid1 {
                     kodo_processes::probe::ToProbe::Ask(kodo_processes::probe::ProbeRequest {
                         token,
                         service,
-                        routes: self.reload.files.is_on_trial(service),
+                        routes: self.node.is_on_trial(service),
                     });
                 self.processes.try_send(Process::Probe, &ask);
             }
@@ -64,6 +64,8 @@ impl Pid1 {
             Output::Reply(token, answer) => self.reply(token, self.node.reply(answer)),
             Output::Staged(token, verdict) => self.file_staged(token, verdict),
             Output::Adopted(hash) => self.adopted(hash),
+            Output::Trial(task) => self.perform_trial(task),
+            Output::Defer => self.defer(),
             Output::Gate(vip, passage) => self.gate.set(vip, passage),
             Output::Routes => self.announce_routes(),
             Output::PassPeerings(until) => self.gate.pass_peerings(until),
@@ -134,6 +136,15 @@ impl Pid1 {
                 self.flush(token, vip);
                 Ok(())
             }
+            Action::Drain(service) => {
+                let ports = self.ports_of(service).collect();
+                self.processes.send(Process::Net, &ToNet::Drain(token, Vec::new(), ports))
+            }
+            Action::DrainVip(vip) => {
+                let ports = self.node.services_behind(vip).flat_map(|id| self.ports_of(id));
+                let order = ToNet::Drain(token, self.addresses(vip).collect(), ports.collect());
+                self.processes.send(Process::Net, &order)
+            }
             // The helper knows where the addresses are.
             Action::Unbind(vip) => {
                 self.update_gateway_role(vip, false);
@@ -159,6 +170,7 @@ impl Pid1 {
                 self.spare_waiting_tasks(&status);
                 self.watch_balancers(&status);
                 self.watch_proxies(&status);
+                self.publish_marks(&status.marks);
                 self.watch_journal(&status);
                 if self.panel.claim_redraw(status.uptime, (status.sees, status.maintenance)) {
                     self.processes.try_send(

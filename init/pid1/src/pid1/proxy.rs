@@ -50,6 +50,7 @@ impl Pid1 {
                 situation.peers.push(node.name.as_str().to_owned());
             }
         }
+        situation.deferred = self.node.deferred().flat_map(|id| self.ports_of(id)).collect();
         situation.partition = self.reload.partition.device.clone().map(|device| (device, is_own));
         if self.told_proxies.as_ref() != Some(&situation)
             && self.processes.try_send(Process::Proxy, &ToProxy::Cluster(situation.clone()))

@@ -200,7 +200,13 @@ impl Pid1 {
         };
         let begun = match sealed {
             _ if self.reload.is_busy() => Err(FileRefused::Busy),
-            Some(sealed) => self.ask_reader(source, &sealed).map_err(FileRefused::Wrong),
+            Some(sealed) => {
+                let by = match &asked {
+                    UpdateOrigin::Question(question) => question.by.to_string(),
+                    UpdateOrigin::Disk(_) => String::new(),
+                };
+                self.ask_reader(source, by, &sealed).map_err(FileRefused::Wrong)
+            }
             None => Err(FileRefused::Unread),
         };
         match begun {
@@ -211,11 +217,14 @@ impl Pid1 {
 
     /// Starts the reader process, and sends it the image's configuration, the running one and the
     /// `sealed` update. Its answer arrives later, as a message.
-    fn ask_reader(&mut self, source: Source, sealed: &OwnedFd) -> Result<(), String> {
+    fn ask_reader(&mut self, source: Source, by: String, sealed: &OwnedFd) -> Result<(), String> {
         let image = self.reload.image.as_ref().map_err(Clone::clone)?;
         let running = self.reload.running.as_ref().map_err(Clone::clone)?;
-        let setup =
-            ToReader::Running { node: self.plan.node.clone(), active: self.reload.active.clone() };
+        let setup = ToReader::Running {
+            node: self.plan.node.clone(),
+            active: Box::new(self.reload.active.clone()),
+            by,
+        };
         let asked = kodo_sys::seqpacket::pair().and_then(|(ours, theirs)| {
             send(&ours, &ToReader::Image, Some(image.as_fd()))?;
             send(&ours, &setup, Some(running.as_fd()))?;
@@ -314,20 +323,8 @@ impl Pid1 {
         let hash = staged.active.file;
         let (token, kept, operator) = (question.token, question.kept, question.by.clone());
         // Without these trials, `kodo apply` does not order the switch.
-        let new = |process| {
-            staged
-                .duties
-                .settings
-                .get(&process)
-                .filter(|_| !kept && hash != self.reload.active.file)
-                .cloned()
-        };
-        if let Some(rules) = new(Process::Filter) {
-            self.processes.try_send(Process::Filter, &kodo_processes::filter::ToFilter::Try(rules));
-        }
-        if let Some(speaker) = new(Process::Bgp) {
-            self.processes
-                .try_send(Process::Bgp, &kodo_processes::bgp::ToBgp::Try { speaker, file: hash });
+        if !kept && hash != self.reload.active.file {
+            self.try_settings(&staged.duties, hash);
         }
         self.reload.offered = Some((question, Some(staged)));
         // `file_staged` answers within this call.
@@ -470,6 +467,7 @@ impl Pid1 {
         self.renew_balancers(&staged.duties.balancers);
         self.renew_gate();
         self.renew_secrets();
+        self.forget_removed(&staged.duties);
         self.activate(staged);
     }
 
@@ -484,8 +482,8 @@ impl Pid1 {
     /// Activates the rest of an update, which needs no agreement between nodes.
     fn activate(&mut self, staged: Staged) {
         let reload = &mut self.reload;
-        let ActiveConfiguration { file, number, files, roots, .. } = staged.active;
-        reload.active.roots = roots;
+        let ActiveConfiguration { file, number, files, roots, versions, .. } = staged.active;
+        (reload.active.roots, reload.active.versions) = (roots, versions);
         (reload.active.file, reload.active.number) = (file, number);
         // New digests are reported when the files are installed.
         reload.active.files.retain(|service, _| files.contains_key(service));

@@ -3,12 +3,13 @@
 
 use std::collections::BTreeMap;
 
+use kodo_node::fact::Class;
 use kodo_node::io::{Input, ServiceId};
 use kodo_node::{Failure, Presence};
 use kodo_processes::Process;
 use kodo_processes::plan::Duties;
-use kodo_processes::svc::ToSvc;
-use kodo_sys::{AsFd as _, Result};
+use kodo_processes::svc::{ToSvc, failure_mark};
+use kodo_sys::{AsFd as _, Result, clock};
 
 use super::{Pid1, Processes};
 
@@ -18,6 +19,7 @@ pub(super) struct Services {
     /// Has entries only for services that have had a command or a job.
     presence: BTreeMap<u8, Presence>,
     failures: BTreeMap<u8, Option<Failure>>,
+    marks: Vec<u32>,
 }
 
 impl Processes {
@@ -37,14 +39,37 @@ impl Pid1 {
         else {
             return;
         };
-        self.services.presence.entry(id).or_default();
-        self.publish_presence();
+        self.track_presence(ServiceId(id));
         if self.processes.try_send_with(
             Process::Svc,
             &ToSvc::Run(ServiceId(id)),
             Some(channel.as_fd()),
         ) {
             self.give(Input::Run(ServiceId(id), true));
+        }
+    }
+
+    /// Lets the svc helper know a service's [`Presence`] from now on.
+    pub(super) fn track_presence(&mut self, id: ServiceId) {
+        self.services.presence.entry(id.0).or_default();
+        self.publish_presence();
+    }
+
+    /// Sets or clears the mark by which all nodes remember that a job has failed.
+    pub(super) fn mark_job(&mut self, title: &str, has_failed: bool) {
+        let mark = failure_mark(title);
+        if self.node.set_mark(clock::boottime(), mark, has_failed).is_err() {
+            let text = format!("job {title}: the other nodes do not learn its result");
+            self.note(&Class::WARN, &text);
+        }
+    }
+
+    /// Sends the svc helper the cluster's marks, if they have changed.
+    pub(super) fn publish_marks(&mut self, marks: &[u32]) {
+        if self.services.marks != marks
+            && self.processes.try_send(Process::Svc, &ToSvc::Marks(marks.to_vec()))
+        {
+            self.services.marks = marks.to_vec();
         }
     }
 

@@ -10,12 +10,12 @@ use std::mem;
 use kodo_api::Install;
 use kodo_node::fact::Class;
 use kodo_node::io::ServiceId;
-use kodo_node::{Tried, Untried};
+use kodo_node::trial::News;
 use kodo_processes::Process;
-use kodo_processes::files::{ToFiles, Verdict, Version};
+use kodo_processes::files::{ToFiles, Version};
 use kodo_processes::plan::Duties;
 use kodo_processes::probe::ToProbe;
-use kodo_processes::svc::{ServiceSetup, ToSvc};
+use kodo_processes::svc::ServiceSetup;
 use kodo_sys::clock;
 
 use super::Pid1;
@@ -26,8 +26,6 @@ pub(super) struct Versions {
     active: BTreeMap<u8, Version>,
     /// The versions on trial, which take precedence over those in `active`.
     tried: BTreeMap<u8, Version>,
-    /// The number of the latest trial.
-    trial: u64,
     /// Whether the active update has new versions, which may repair a banned group.
     lifts_bans: bool,
     /// Whether the files helper has yet to learn which roots it may remove.
@@ -38,7 +36,11 @@ impl Pid1 {
     /// Adopts the service versions of a newly active update. A service whose root changes keeps its
     /// running version, from `old`, until it restarts.
     pub(super) fn adopt_versions(&mut self, old: &Duties) {
-        self.node.end_trials();
+        self.answer_trial(News::Activated);
+        if self.trial.peers.take().is_some() {
+            self.publish_peerings();
+        }
+        self.trial = super::trial::Trial::default();
         self.versions = Versions { is_unsettled: true, ..Versions::default() };
         self.reload.active.applied.install = Install::Working;
         for id in (0..).map(ServiceId).take(old.services.len()) {
@@ -53,29 +55,9 @@ impl Pid1 {
         self.send_versions();
     }
 
-    /// Begins the trial of `versions` with the number `trial`, or reports to the files helper why
-    /// it cannot begin.
-    pub(super) fn try_versions(&mut self, trial: u64, versions: &[Version]) {
-        let services = Vec::from_iter(versions.iter().filter_map(|version| {
-            Some((version.id, version.config.as_ref()?, self.restarts_for(version)))
-        }));
-        let begun = match self.reload.active.applied.install {
-            Install::Done => self.node.begin_trial(&services),
-            Install::Working => Err(Untried::Busy),
-            Install::Missing | Install::Failed => Err(Untried::NotRunning),
-        };
-        if let Err(untried) = begun {
-            let unmanaged = "the service must restart, but is unmanaged or in maintenance";
-            return self.send_verdict(
-                trial,
-                match untried {
-                    Untried::NotRunning => Verdict::NotRunning,
-                    Untried::Busy => Verdict::Busy,
-                    Untried::Unmanaged => Verdict::Refused(unmanaged.into()),
-                },
-            );
-        }
-        (self.versions.trial, self.versions.is_unsettled) = (trial, true);
+    /// Lets services start with these versions.
+    pub(super) fn try_versions(&mut self, versions: &[Version]) {
+        self.versions.is_unsettled = true;
         for version in versions {
             if let Some(running) = self.plan.duties.version(version.id) {
                 self.versions.active.entry(version.id.0).or_insert(running);
@@ -85,15 +67,12 @@ impl Pid1 {
             }
         }
         for version in versions {
-            self.note(
-                &Class::INFO,
-                &format!("service {}: trying a new version", version.setup.name),
-            );
+            let text = format!("service {}: trying a new version", version.setup.name);
+            self.note(&Class::INFO, &text);
         }
     }
 
-    pub(super) fn end_trials(&mut self) {
-        self.node.end_trials();
+    pub(super) fn end_tried_versions(&mut self) {
         self.versions.tried.clear();
         self.versions.is_unsettled = true;
     }
@@ -103,7 +82,6 @@ impl Pid1 {
         if !self.versions.is_unsettled {
             return;
         }
-        self.take_verdict();
         for id in Vec::from_iter(self.versions.active.keys().copied().map(ServiceId)) {
             let Some(restarts) = self.due_version(id).map(|due| self.restarts_for(due)) else {
                 continue;
@@ -138,7 +116,6 @@ impl Pid1 {
     /// Switches a service to the version that it should run. If that changes its root, the service
     /// must have no process.
     pub(super) fn switch_version(&mut self, id: ServiceId) {
-        self.take_verdict();
         let Some(due) = self.due_version(id) else { return self.use_new_settings(id) };
         if self.plan.duties.version(id).as_ref() != Some(due) {
             self.set_version(due.clone());
@@ -185,40 +162,6 @@ impl Pid1 {
         }
     }
 
-    /// Sends a trial's verdict to the files helper. If the message is lost, the operator's command
-    /// times out, and the trial is undone.
-    pub(super) fn send_verdict(&self, trial: u64, verdict: Verdict) {
-        self.processes.try_send(Process::Files, &ToFiles::Verdict(trial, verdict));
-    }
-
-    /// Forwards the result of a finished trial. A service's failure goes to the svc helper first,
-    /// which adds the service's last output.
-    fn take_verdict(&mut self) {
-        let trial = self.versions.trial;
-        let (id, why) = match self.node.poll_trial() {
-            None => return,
-            Some(Tried::Passed) => return self.send_verdict(trial, Verdict::Healthy),
-            Some(Tried::Interrupted) => {
-                self.end_trials();
-                return self.send_verdict(
-                    trial,
-                    Verdict::Refused(
-                        "its group has failed or stopped during the trial: repeat the command"
-                            .into(),
-                    ),
-                );
-            }
-            Some(Tried::Failed(id, failure)) => (id, failure.to_string()),
-            Some(Tried::Unhealthy(id, error)) => (id, format!("health check: {error}")),
-        };
-        let name = self.plan.duties.service(id).map_or("", |setup| &setup.name);
-        self.processes.try_send(
-            Process::Svc,
-            &ToSvc::Quote(id, trial, format!("with the new version, {name} has failed: {why}")),
-        );
-        self.end_trials();
-    }
-
     /// The version to switch to: the one on trial, or else the active update's once it is
     /// installed.
     fn due_version(&self, id: ServiceId) -> Option<&Version> {
@@ -227,7 +170,7 @@ impl Pid1 {
     }
 
     /// Whether switching to `version` needs a restart, because it has another root directory.
-    fn restarts_for(&self, version: &Version) -> bool {
+    pub(super) fn restarts_for(&self, version: &Version) -> bool {
         self.plan.duties.service(version.id).and_then(ServiceSetup::directory)
             != version.setup.directory()
     }

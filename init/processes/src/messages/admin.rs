@@ -239,6 +239,7 @@ pub struct ActiveConfiguration {
     pub applied: kodo_api::Applied,
     /// For each service, the version of its root.
     pub roots: BTreeMap<String, kodo_api::ServiceRoot>,
+    pub versions: BTreeMap<String, kodo_api::ServiceVersion>,
 }
 
 /// The state of the balancers on this node.
@@ -307,6 +308,7 @@ impl From<ActiveConfiguration> for kodo_api::ActiveConfiguration {
             files: active.files.into_iter().map(hashed).collect(),
             applied: Some(active.applied),
             roots: Some(active.roots),
+            versions: active.versions,
         }
     }
 }

@@ -2,8 +2,9 @@
 
 use std::net::IpAddr;
 
-use kodo_api::{Peering, PeeringTrial};
+use kodo_api::Peering;
 use kodo_node::io::Preference;
+use kodo_node::trial::Evidence;
 use serde::{Deserialize, Serialize};
 
 /// `speaker` is a node's encoded settings.
@@ -11,8 +12,8 @@ use serde::{Deserialize, Serialize};
 pub enum ToBgp {
     /// All that BIRD must know. Answered by `Done`.
     Announce { speaker: Vec<u8>, routes: Vec<(IpAddr, Preference)> },
-    /// Try the peers of the staged file with this hash.
-    Try { speaker: Vec<u8>, file: u64 },
+    /// Try the peers of a staged file, or with `None` return to those of the active one.
+    Try(Option<Vec<u8>>),
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -27,5 +28,6 @@ pub struct Sessions {
     pub peerings: Vec<Peering>,
     /// Whether every routed VIP of this node has an established session.
     pub is_heard: bool,
-    pub trial: Option<PeeringTrial>,
+    /// How the peers on trial do, and their sessions that are not established.
+    pub trial: Option<(Evidence, Vec<Peering>)>,
 }

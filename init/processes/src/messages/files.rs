@@ -4,12 +4,12 @@ use std::time::Duration;
 
 use kodo_api::Applied;
 use kodo_node::fact::Class;
-use kodo_node::io::{Exit, ProbeError, ServiceConfig, ServiceId, Token};
+use kodo_node::io::{ServiceConfig, ServiceId, Token};
 use kodo_settings::image::Digests;
 use serde::{Deserialize, Serialize};
 
 use crate::probe::Target;
-use crate::svc::ServiceSetup;
+use crate::svc::{CheckSetup, ServiceSetup};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ToFiles {
@@ -27,30 +27,39 @@ pub enum ToFiles {
     /// A sealed message in the attached memory, which is overwritten with the answer. Answered by
     /// `Done`.
     Transfer(Token),
-    /// The next step or the result of the trial with this number.
-    Verdict(u64, Verdict),
+    /// Install the files that this service is tried with. Answered by `Applied`.
+    Apply(Token, ServiceId),
+    /// A service of the offer with this number has passed its trial.
+    Passed(u64, ServiceId, Passed),
+    /// Install the files of the active update again, because the trial of the offer with this number
+    /// has ended: with this failure, or none. Answered by `Applied`.
+    Undo(Token, u64, Option<String>),
     /// No restart is under way, and the services use only the roots with these paths.
     Settled(Vec<String>),
 }
 
-#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Verdict {
-    /// The service works with its old files: install the new ones. Answered by `Installed`.
-    Install,
-    /// It does not run here, or is unhealthy already.
-    NotRunning,
-    Healthy,
-    Exited(Exit),
-    CheckFailed(ProbeError),
-    /// Its health check gave no result.
-    Silent,
-    /// This route of a proxy has lost its last server.
-    Unserved(String),
-    SignalIgnored,
-    /// Another restart is under way: ask again.
-    Busy,
-    /// Why a new version was refused.
-    Refused(String),
+/// How a service has passed its trial.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Passed {
+    /// Its check command has accepted the update.
+    pub checked: bool,
+    /// It has run with the update.
+    pub probed: bool,
+    /// What the check command has printed for the operator.
+    pub notes: Vec<String>,
+}
+
+/// All that is needed to try a service.
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub struct Candidate {
+    /// The number of its offer.
+    pub offer: u64,
+    pub id: ServiceId,
+    pub check: Option<CheckSetup>,
+    /// The new versions of its group, which may depend on each other. Empty if it has none itself.
+    pub versions: Vec<Version>,
+    /// Whether it has new files that the running service can try.
+    pub reloads: bool,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,14 +67,13 @@ pub enum FromFiles {
     Done(Token, Result<(), String>),
     /// The files of this service have changed.
     Reload(ServiceId),
-    /// Begin a trial with this number. A health check of the service takes at most this time.
-    Try(ServiceId, u64, Duration),
-    /// Whether the files of the trial with this number are installed. If not, it has ended.
-    Installed(u64, bool),
-    /// Begin a trial with this number, of the attached list of [`Version`]s of one group.
-    TryVersions(u64),
-    /// Return to the versions of the active update. Answered by `Settled`.
-    EndTrials,
+    /// Try the attached [`Candidate`].
+    Try,
+    /// The operator of the offer is still there.
+    Reminder,
+    /// The offer was cancelled or replaced.
+    Cancel,
+    Applied(Token, Result<(), String>),
     /// Sent whenever its content changes.
     Report(Report),
     Log(Class, String),

@@ -1,5 +1,4 @@
-//! Messages of the filter helper and the conntrack process. The helper answers each `Load` with why it
-//! failed, if it did.
+//! Messages of the filter helper and the conntrack process.
 
 use kodo_api::ForwardedTable;
 use kodo_node::io::{Token, VipIndex};
@@ -7,12 +6,22 @@ use serde::{Deserialize, Serialize};
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum ToFilter {
-    /// Put an encoded ruleset in force, with its public rules if `is_open`.
+    /// Put an encoded ruleset in force, with its public rules if `is_open`. Answered by `Loaded`.
     Load { rules: Vec<u8>, is_open: bool },
-    /// Check one, and apply it to the API's port for a few seconds.
-    Try(Vec<u8>),
+    /// Check one, and apply it to the API's port for a few seconds. Answered by `Tried`.
+    Try(Token, Vec<u8>),
+    /// No longer report that trial. The kernel ends it by itself.
+    EndTrial,
     /// A channel to a new admin process is attached.
     Observer,
+}
+
+#[derive(Clone, Debug, Serialize, Deserialize)]
+pub enum FromFilter {
+    /// Why that has failed, if it has.
+    Loaded(Option<String>),
+    /// Whether the rules are being tried.
+    Tried(Token, bool),
 }
 
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]

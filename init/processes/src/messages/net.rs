@@ -19,6 +19,11 @@ pub enum ToNet {
     GatePeerings,
     /// Reset the TCP connections at these addresses, which are no longer bound.
     Disconnect(Vec<std::net::IpAddr>),
+    /// Let new clients of these ports wait, and no others.
+    Defer(Vec<kodo_sys::gate::Deferred>),
+    /// Wait until no request is under way at these addresses or ports, and then reset the connections at
+    /// the addresses. Answered by `Done`, unless that takes too long.
+    Drain(Token, Vec<IpAddr>, Vec<u16>),
     /// Remove the gates: PID 1 cannot open them.
     Ungate,
     /// A NIC of this wire has appeared. Add it to its bond, and set up the ports that do not exist
@@ -121,8 +126,8 @@ pub enum FromNet {
     Ready { port: Port, index: u32, mac: [u8; 6], carrier: bool, detail: Option<String> },
     /// What cannot be set up, and why.
     Unusable(Part, String),
-    /// A NIC works, but its driver has refused the ring sizes. The text for the log.
-    RingsUnchanged(String),
+    /// A line for the log.
+    Warning(String),
     /// The result of `Bind`.
     Done(Token, Result<(), ActError>),
     /// A link's index, and `None` when it is gone; whether its bond leaves it unused.

@@ -33,6 +33,8 @@ pub struct Instance {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Situation {
     pub marks: Vec<u32>,
+    /// The ports of the services whose clients wait for a restart.
+    pub deferred: Vec<u16>,
     /// The groups that run here.
     pub groups: Vec<String>,
     /// The other nodes that are alive.

@@ -14,7 +14,9 @@ pub enum ToReader {
     Running {
         node: String,
         /// The cluster file and the service files that are active here.
-        active: ActiveConfiguration,
+        active: Box<ActiveConfiguration>,
+        /// The name of the sender.
+        by: String,
     },
     /// The sealed update to read.
     Update(Source),

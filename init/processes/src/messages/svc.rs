@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use kodo_node::Presence;
 use kodo_node::fact::Class;
 use kodo_node::io::{ActError, Action, Exit, Finding, ProbeError, ServiceId, Symptom, Token};
+use kodo_node::trial::Check;
 use kodo_settings::service::{Bounds, Identity, Job, Signal};
 use serde::{Deserialize, Serialize};
 
@@ -25,8 +26,12 @@ pub enum ToSvc {
     Jobs(String),
     /// Why a service does not run, or `None`. Answered by a `Fault` that also has its last output.
     Explain(ServiceId, Option<String>),
-    /// Why a service has failed the trial with this number. Answered by `Quoted`.
-    Quote(ServiceId, u64, String),
+    /// Why a service has failed a trial. Answered by `Quoted`.
+    Quote(Token, ServiceId, String),
+    /// Run the attached [`CheckSetup`], in place of any other. Answered by `Checked`.
+    Check(Token, ServiceId),
+    /// The marks that the cluster has: see [`failure_mark`].
+    Marks(Vec<u32>),
     /// Act on a service. Answered when that is done: when its program runs or reports that it is
     /// ready, when no process can run again after a kill, and when the hook or the agent's action that
     /// changes its role has ended.
@@ -50,6 +55,21 @@ pub enum ToSvc {
     Kill(Process),
     /// A child's answer is overdue: for the first time in a row, or not. Answered by `Late`.
     Overdue { child: Process, first: bool },
+}
+
+/// A service's check command, such as `nginx -t`.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct CheckSetup {
+    /// The service, with the command as its program.
+    pub setup: ServiceSetup,
+    /// Whether it lacks something that a start has, so that its failure proves nothing.
+    pub is_partial: bool,
+}
+
+/// The mark by which all nodes remember that a job without a volume has failed. `title` is `SERVICE/JOB`.
+#[must_use]
+pub fn failure_mark(title: &str) -> u32 {
+    kodo_engine::operator::tag(&format!("failed job {title}")).max(1)
 }
 
 /// By the jobs' titles, `SERVICE/JOB`.
@@ -193,14 +213,17 @@ pub enum FromSvc {
     Exited(ServiceId, Exit),
     ChildEnded(Process, String),
     RunEnded(ServiceId),
-    /// Store the record of a job, which has this title, on the volume with this name.
+    /// Store the record of a job, which has this title, on the volume with this name. Without a volume,
+    /// only its [`failure_mark`] is kept.
     Job {
-        volume: String,
+        volume: Option<String>,
         title: String,
         record: JobRecord,
     },
     /// To `Quote`: the reason, with the service's last output.
-    Quoted(u64, String),
+    Quoted(Token, String),
+    /// To `Check`: the result, and the lines for the operator.
+    Checked(Token, Check, Vec<String>),
     /// The last distinct lines of all services, for the reason of a rollback. Precedes `Exited`.
     LastOutput(Vec<String>),
     Log(Class, String),

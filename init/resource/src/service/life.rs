@@ -250,16 +250,19 @@ impl Service {
         self.held && matches!(self.phase, Phase::Down | Phase::Held)
     }
 
-    pub(crate) fn restart(&mut self, now: Now) -> Result<(), NoRestart> {
+    pub(crate) fn may_restart(&self) -> Result<(), NoRestart> {
         match self.phase {
             Phase::Ready { .. } if self.role != Promotion::Plain => Err(NoRestart::Promoted),
-            Phase::Ready { .. } => {
-                self.goal = Goal::Restart;
-                self.terminate(now);
-                Ok(())
-            }
+            Phase::Ready { .. } => Ok(()),
             _ => Err(NoRestart::NotRunning),
         }
+    }
+
+    pub(crate) fn restart(&mut self, now: Now) -> Result<(), NoRestart> {
+        self.may_restart()?;
+        self.goal = Goal::Restart;
+        self.terminate(now);
+        Ok(())
     }
 
     pub(crate) fn promote(&mut self, now: Now, reason: u8) {

@@ -227,6 +227,14 @@ impl Supervisor {
         self.with(service, |service| service.stop(now));
     }
 
+    /// Whether [`Supervisor::restart`] would do something.
+    ///
+    /// # Errors
+    /// Why not.
+    pub fn may_restart(&self, service: ServiceIndex) -> Result<(), NoRestart> {
+        self.services[usize::from(service.0)].may_restart()
+    }
+
     /// Stops a ready service as [`Supervisor::stop`] does, and starts it again. There is an event
     /// only if that start fails: `Failed`.
     ///

@@ -66,6 +66,8 @@ pub(crate) enum Function {
     Redirect = 23,
     /// `bpf_skb_load_bytes(skb, offset, to, len)`: zero, or negative beyond the frame's end.
     LoadBytes = 26,
+    /// `bpf_get_socket_uid(skb)`: the owner of the socket that has sent it.
+    SocketUser = 47,
     /// `bpf_setsockopt(context, level, option, value, len)`: zero, or negative on failure.
     SetOption = 49,
     /// `bpf_get_current_cgroup_id()`: the inode number of the calling process's cgroup.

@@ -23,6 +23,8 @@
 //! | open, shared | accepted | accepted | forwarded to the old node |
 //! | closed, not shared | | sent back if the holder forwarded them, else dropped | the same |
 //!
+//! If the neighbour is `ff:ff:ff:ff:ff:ff`, no node takes new connections yet: nothing is forwarded.
+//!
 //! While a VIP is shared, a node accepts every segment that the other one forwards. So for a new
 //! connection that reaches the old node, only the new node's gate decides: once it is open, the new
 //! node answers; until then, the old one does. Segments cannot loop: that would need two nodes that
@@ -32,10 +34,13 @@
 //! so each accepts their segments. The old node only drops SYNs: the new node must not get the VIP
 //! before it knows the last connection.
 
+mod deferral;
+
 use std::os::fd::{AsRawFd, BorrowedFd};
 
 use Register::{R0, R1, R2, R3, R4, R5, R6, R7, R8, R9, R10};
 
+pub(super) use self::deferral::deferral;
 use super::{BALANCED, NEIGHBOUR, SHARED, UNTIL, shortcut};
 use crate::bpf::Hook;
 use crate::bpf::code::{Code, Function, Instruction, Label, Register, Size, When};
@@ -477,6 +482,8 @@ fn speak(code: &mut Code, hook: Hook, tcp: &Tcp, plain: Label, ends: Ends) {
 
     // Forward the frame to the neighbour, with this node's hardware address as its source.
     code.place(forward);
+    code.load(R1, Size::Byte, R9, NEIGHBOUR);
+    code.go_if(R1, When::Equal, 0xff, ends.drop);
     code.load(R1, Size::Double, R9, NEIGHBOUR);
     code.store(Size::Double, R10, ETHERNET, R1);
     code.set(R2, 0);

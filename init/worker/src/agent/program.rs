@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 use std::os::fd::BorrowedFd;
 use std::path::{Path, PathBuf};
+use std::process::{Command, ExitCode};
 use std::time::Duration;
 
 use kodo_config::cluster::{self, Provider};
@@ -158,6 +159,18 @@ impl Agent {
             ..privileged(&arguments, &[give(1, &output), give(2, &error)])
         }
         .start()
+    }
+
+    /// Runs the action `validate-all` to its end. An agent need not have it.
+    pub(crate) fn validate(&self) -> Result<ExitCode> {
+        const UNIMPLEMENTED: i32 = 3;
+        let variables = self.environment.iter().cloned().chain(self.meta(Action::Start, false));
+        let variables: Vec<String> = variables.collect();
+        let status = Command::new(&self.program)
+            .arg("validate-all")
+            .envs(variables.iter().filter_map(|variable| variable.split_once('=')))
+            .status()?;
+        Ok(u8::from(!matches!(status.code(), Some(0 | UNIMPLEMENTED))).into())
     }
 
     /// The meta attributes that Pacemaker passes to an action.

@@ -36,7 +36,10 @@ const KEY_HELPER: u64 = 0;
 /// A process below this one ended.
 const KEY_ENDED: u64 = 1;
 
-/// Runs `AGENT start=MS stop=MS monitor=MS interval=MS [clones=N]`.
+/// The last argument, if the agent is only to check its configuration.
+pub(crate) const VALIDATE: &str = "validate";
+
+/// Runs `AGENT start=MS stop=MS monitor=MS interval=MS [clones=N] [validate]`.
 pub(crate) fn run(arguments: &[String]) -> Outcome<ExitCode> {
     let value = |name: &str| kodo_sys::cmdline::value(arguments.iter().map(String::as_str), name);
     let time = |name: &str| {
@@ -56,6 +59,9 @@ pub(crate) fn run(arguments: &[String]) -> Outcome<ExitCode> {
     if agent.provider == Provider::ResourceD {
         // If this fails, a script that needs the directory reports it.
         let _ = std::fs::create_dir_all(state);
+    }
+    if arguments.last().is_some_and(|last| last == VALIDATE) {
+        return Ok(agent.validate()?);
     }
     let channel = process::inherited(CHANNEL).map_err(|error| format!("no channel: {error}"))?;
     let link = Link::new(Channel::from_fd(channel));

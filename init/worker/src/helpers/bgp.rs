@@ -14,7 +14,7 @@ use kodo_channel::{Incoming, Link};
 use kodo_config::cluster::Speaker;
 use kodo_node::io::Preference;
 use kodo_processes::bgp::{FromBgp, Sessions, ToBgp};
-use kodo_sys::{Result, clock};
+use kodo_sys::Result;
 
 use self::bird::Bird;
 use self::trial::Trial;
@@ -32,6 +32,8 @@ struct Helper {
     speaker: Option<Speaker>,
     routes: Vec<(IpAddr, Preference)>,
     trial: Option<Trial>,
+    /// The routers whose sessions have yet to return after a trial.
+    returning: Vec<IpAddr>,
     /// BIRD, and the configuration that it has.
     bird: Option<(Bird, String)>,
     reported: Sessions,
@@ -47,8 +49,8 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
                     helper.announce(kodo_channel::decode(&speaker)?, routes);
                     is_asked = true;
                 }
-                Incoming::Message(ToBgp::Try { speaker, file }, _) => {
-                    helper.try_out(kodo_channel::decode(&speaker)?, file);
+                Incoming::Message(ToBgp::Try(staged), _) => {
+                    helper.try_out(staged.as_deref().map(kodo_channel::decode).transpose()?);
                 }
                 Incoming::Ping => {}
                 Incoming::Closed => return Ok(()),
@@ -71,28 +73,24 @@ impl Helper {
         (self.speaker, self.routes) = (Some(speaker), routes);
     }
 
-    fn try_out(&mut self, staged: Speaker, file: u64) {
-        // A command stages its file several times.
-        if let Some(active) = &self.speaker
-            && !self.trial.as_ref().is_some_and(|trial| trial.is_in_force_for(file))
-        {
-            let mut had_session = established(&self.reported.peerings);
-            // After an earlier trial was undone, its sessions take a moment to return.
-            had_session
-                .extend(self.trial.take().into_iter().flat_map(|earlier| earlier.had_session));
-            self.trial = Some(Trial::new(clock::boottime(), file, staged, active, had_session));
+    fn try_out(&mut self, staged: Option<Speaker>) {
+        let mut had_session = established(&self.reported.peerings);
+        had_session.append(&mut self.returning);
+        if let Some(earlier) = self.trial.take() {
+            had_session = earlier.had_session;
         }
+        match staged {
+            Some(staged) => self.trial = Some(Trial { staged, had_session }),
+            None => self.returning = had_session,
+        }
+        // The node awaits a report on each trial.
+        self.reported.trial = None;
     }
 
     /// Brings BIRD up to date, and reads its sessions. `None` before the first settings.
     fn turn(&mut self) -> Option<Sessions> {
-        let (now, active) = (clock::boottime(), self.speaker.as_ref()?);
-        self.trial.take_if(|trial| trial.is_over(now));
-        let speaker = self
-            .trial
-            .as_ref()
-            .and_then(|trial| trial.speaker(active))
-            .unwrap_or_else(|| active.clone());
+        let active = self.speaker.clone()?;
+        let speaker = self.trial.as_ref().map_or(active.clone(), |trial| trial.speaker(&active));
         let peerings = self.serve(&speaker).unwrap_or_else(|why| {
             // The routers withdraw the routes of a BIRD that is killed.
             self.bird = None;
@@ -101,8 +99,10 @@ impl Helper {
                 .map(|peering| Peering { state: format!("BIRD is restarted: {why}"), ..peering })
                 .collect()
         });
-        let trial = self.trial.as_mut().map(|trial| trial.judge(now, &peerings));
-        Some(Sessions { is_heard: speaker.is_heard_by(&established(&peerings)), peerings, trial })
+        let trial = self.trial.as_ref().map(|trial| trial.judge(&active, &peerings));
+        let up = established(&peerings);
+        self.returning.retain(|router| !up.contains(router));
+        Some(Sessions { is_heard: speaker.is_heard_by(&up), peerings, trial })
     }
 
     fn serve(&mut self, speaker: &Speaker) -> Result<Vec<Peering>> {

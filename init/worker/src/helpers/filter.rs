@@ -11,10 +11,10 @@ use kodo_api::{FILTER_TRIAL, Filter, FilterRule, FilterSummary};
 use kodo_channel::{Incoming, Link, memory};
 use kodo_config::filter::script::{self, Counts, hook, script, script_with_counts, trial};
 use kodo_processes::admin::{DroppedPacket, FromNode};
-use kodo_processes::filter::ToFilter;
+use kodo_processes::filter::{FromFilter, ToFilter};
 use kodo_processes::sizes::Sizes;
 use kodo_settings::filter::{MODULES, Rule, Ruleset, Translations};
-use kodo_sys::{Result, clock, nflog, nftables};
+use kodo_sys::{Result, nflog, nftables};
 
 use super::{Index, tools};
 
@@ -81,8 +81,6 @@ struct Helper {
     drops: Option<nflog::Group>,
     /// Those in force. `None` before the first rules.
     translations: Option<Translations>,
-    /// Until when a trial is reported. The kernel ends it later.
-    tries_until: Duration,
     /// The admin process, and the report that it has.
     admin: Option<(Link, Filter)>,
 }
@@ -95,10 +93,15 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
             match pid1.receive_one()? {
                 Incoming::Message(ToFilter::Load { rules, is_open }, _) => {
                     helper.load(kodo_channel::decode(&rules)?, is_open);
-                    pid1.send(&helper.summary.problem)?;
+                    pid1.send(&FromFilter::Loaded(helper.summary.problem.clone()))?;
                 }
-                Incoming::Message(ToFilter::Try(rules), _) => {
+                Incoming::Message(ToFilter::Try(token, rules), _) => {
                     helper.try_out(&kodo_channel::decode(&rules)?);
+                    pid1.send(&FromFilter::Tried(token, helper.summary.refusal.is_none()))?;
+                }
+                Incoming::Message(ToFilter::EndTrial, _) => {
+                    // The operator has yet to read a refusal.
+                    helper.summary.trial.take_if(|_| helper.summary.refusal.is_none());
                 }
                 Incoming::Message(ToFilter::Observer, end) => {
                     helper.admin = end.map(|descriptor| (descriptor.into(), Filter::default()));
@@ -161,8 +164,7 @@ impl Helper {
                 admin_port.map_or(Ok(()), |port| nft("-f", &trial(rules, port, FILTER_TRIAL)))
             })
             .err();
-        (self.summary.trial, self.tries_until) =
-            (Some(kodo_api::hash(*file)), clock::boottime() + FILTER_TRIAL / 2);
+        self.summary.trial = Some(kodo_api::hash(*file));
     }
 
     /// Sends the logged dropped packets to the admin process, each with the rule that dropped it.
@@ -187,7 +189,6 @@ impl Helper {
     /// Sends the admin process the dropped packets, and the rules with their current counters if
     /// those have changed.
     fn report(&mut self) -> Result<()> {
-        self.summary.trial.take_if(|_| clock::boottime() >= self.tries_until);
         self.report_drops();
         let counts = read_counters()?;
         let of = |name: &str| counts.get(name).copied().unwrap_or_default();

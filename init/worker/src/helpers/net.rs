@@ -5,6 +5,7 @@
 //! order. A driver that holds the lock while it resets its NIC delays this helper, never the
 //! heartbeat.
 
+mod connections;
 mod gate;
 mod ip;
 mod link_settings;
@@ -22,7 +23,6 @@ use kodo_sys::netlink::Route;
 use kodo_sys::{AsFd, Result, ethtool, link};
 
 use self::gate::Gates;
-use super::Index;
 
 pub(crate) use self::ip::host_prefix;
 use self::vips::Bound;
@@ -88,13 +88,17 @@ impl Helper {
                 gates.load(bound.gated(), pid1)?;
             }
             ToNet::GatePeerings => gates.guard_peerings(pid1)?,
-            ToNet::Disconnect(addresses) => {
-                // Many sockets take seconds. After a failure, they last until their programs' timeouts.
-                let _ = std::thread::Builder::new().spawn(move || {
-                    // Another helper loads it too, but only some seconds after the boot.
-                    let _ = Index::of_this_kernel().load_with_dependencies("tcp_diag");
-                    kodo_sys::sockets::reset(&addresses, PATIENCE)
-                });
+            ToNet::Disconnect(addresses) => connections::reset(addresses),
+            ToNet::Defer(deferred) => {
+                let public = ports.values().filter(|(_, setup, _)| setup.public);
+                let result = gates.defer(&deferred, &Vec::from_iter(public.map(|(nic, ..)| *nic)));
+                if let Err(error) = result {
+                    let text = format!("clients are refused during the restart: {error}");
+                    pid1.send(&FromNet::Warning(text))?;
+                }
+            }
+            ToNet::Drain(token, addresses, ports) => {
+                connections::drain(pid1.try_clone()?, token, addresses, ports);
             }
             ToNet::Ungate => gates.take_off(),
             ToNet::Nic(index, wire) => self.add_nic(index, wire)?,
@@ -146,8 +150,7 @@ impl Helper {
             }
         };
         if let Err(error) = queues::size(&name, wire.rings) {
-            self.pid1
-                .send(&FromNet::RingsUnchanged(format!("{name} keeps its ring sizes: {error}")))?;
+            self.pid1.send(&FromNet::Warning(format!("{name} keeps its ring sizes: {error}")))?;
         }
         let mut refused = link_settings::apply(&name, &wire.link);
         self.nic(index, &wire)?;

@@ -1,15 +1,16 @@
 //! Translates an update into the files helper's tasks for each service.
 
-use kodo_config::cluster::{Member, ProbeKind, Service};
+use kodo_config::cluster::{Member, ProbeKind, Provider, Service};
 use kodo_config::files::{Digests, Listing};
 use kodo_config::{Change, Cluster, Place, Takes};
 use kodo_node::config::Target;
 use kodo_node::io::ServiceId;
 use kodo_processes::plan::Duties;
-use kodo_processes::svc::ServiceSetup;
+use kodo_processes::svc::{CheckSetup, ServiceSetup};
 use kodo_sealed::manifest::AnyUpdate;
 
 use super::Known;
+use super::history::Deploys;
 use super::versions::Versions;
 use crate::helpers::files::plan::Delivery;
 use crate::setup::Starts;
@@ -26,6 +27,7 @@ pub(super) struct Next<'a> {
     pub(super) duties: &'a Duties,
     pub(super) starts: &'a Starts,
     pub(super) versions: &'a Versions,
+    pub(super) deploys: &'a Deploys,
 }
 
 impl Next<'_> {
@@ -61,7 +63,8 @@ impl Next<'_> {
             let has_own_root = directory != *name || index.is_some();
             let is_deployed =
                 has_own_root || is_new_version || (service.is_deployable() && self.restarts(name));
-            if service.files.is_none() && !service.has_check() && !is_deployed {
+            let spare = self.deploys.previous(name);
+            if service.files.is_none() && !service.has_check() && !is_deployed && spare.is_none() {
                 continue;
             }
             let is_redefined = is_new_version
@@ -80,6 +83,8 @@ impl Next<'_> {
                 directory,
                 previous,
                 index,
+                spare_index: spare.and_then(|(root, _)| root.replaces.map(|_| root.index.clone())),
+                spare_listing: spare.and_then(|(_, listing)| listing.cloned()),
                 at: files_at(self.cluster, name),
                 image_at: files_at(self.booted, name),
                 listing: service
@@ -89,8 +94,7 @@ impl Next<'_> {
                         self.update.listing(name)
                     }),
                 check: check(service, &version.setup, self.starts)?,
-                probe_period: (!is_redefined && service.probe.kind != ProbeKind::Process)
-                    .then_some(service.probe.interval + service.probe.timeout),
+                can_reload: !is_redefined && service.probe.kind != ProbeKind::Process,
                 version: (is_new_version
                     && !self.stops_with_group(id)
                     && service.proxies_of.is_none())
@@ -150,24 +154,24 @@ fn files_at(cluster: &Cluster, name: &str) -> String {
     at.unwrap_or_default().trim_matches('/').to_owned()
 }
 
-/// The check command of a service. A service with a volume has none here, because its files may refer
-/// to the volume, which the check must not touch.
+/// The check command of a service, or the `validate-all` of its OCF agent.
 fn check(
     service: &Service,
     setup: &ServiceSetup,
     starts: &Starts,
-) -> Result<Option<ServiceSetup>, String> {
-    let has_volume = setup.root.as_ref().is_some_and(|root| root.volume.is_some());
-    let Some(start) = starts.get(&service.name).filter(|_| !has_volume) else { return Ok(None) };
+) -> Result<Option<CheckSetup>, String> {
+    let Some((root, start)) = service.kind.root().zip(starts.get(&service.name)) else {
+        return Ok(None);
+    };
+    let mut setup = setup.clone();
+    if root.agent.as_ref().is_some_and(|agent| matches!(agent.provider, Provider::Ocf(_))) {
+        setup.arguments.push(crate::agent::runner::VALIDATE.to_owned());
+        // An agent may expect what its start has made.
+        return Ok(Some(CheckSetup { setup, is_partial: true }));
+    }
     let Some(launch) = service.check_command(start)? else { return Ok(None) };
-    let (program, arguments) = (launch.command, launch.arguments);
-    Ok(Some(ServiceSetup {
-        program,
-        arguments,
-        notifies: false,
-        request_log: None,
-        ..setup.clone()
-    }))
+    (setup.program, setup.arguments) = (launch.command, launch.arguments);
+    Ok(Some(CheckSetup { setup, is_partial: root.check_lacks_hook }))
 }
 
 /// The digests of all services' files after the update, and a line for each that changes.

@@ -54,7 +54,7 @@ fn gathered(text: &str, keys: &str) -> (Bundle, Cluster) {
         kodo_config::FileKind::Key => {
             Ok(keys.replace("old", OLD).replace("new", NEW).replace('+', "\n"))
         }
-        _ => Ok(kodo_config::secrets::token_line("ada", "a token")),
+        _ => Ok(kodo_config::secrets::token_line("pipeline", "a token")),
     };
     Cluster::gather("new.toml", text, &load).unwrap_or_else(|items| panic!("{}", items[0]))
 }
@@ -67,6 +67,7 @@ fn running(text: &str, keys: &str) -> Running {
         config: cluster.node("node1").unwrap(),
         starts: crate::setup::Starts::new(),
         versions: Versions::default(),
+        deploys: Deploys::default(),
         certificates: Default::default(),
     }
 }
@@ -77,6 +78,7 @@ fn node1(image: Running, running: Running) -> Known {
     let files = Digests::from([("docs".to_owned(), 1)]);
     Known {
         node: "node1".to_owned(),
+        by: "pipeline".to_owned(),
         active: ActiveConfiguration {
             file,
             image: image.config.engine.file_hash,
@@ -247,7 +249,7 @@ fn an_update_is_kept_for_nodes_of_one_image() {
     };
     let recorded = update.seal(&next.keys[0], &[newer.active.file], [1; 12]);
     let why = read(&newer, recorded.unwrap(), Source::Operator).unwrap_err().to_string();
-    assert!(why.contains("a newer update"), "{why}");
+    assert!(why.contains("another `kodo apply` has finished"), "{why}");
 }
 
 #[test]
@@ -333,6 +335,7 @@ fn planned(before: &str, after: &str) -> Plan {
     let listings = [("web".to_owned(), Listing::of(&[]))].into();
     let manifest = AnyUpdate::Listed(Manifest {
         roots: Default::default(),
+        history: Default::default(),
         number: 1,
         bundle,
         key: Key([9; 32]),
@@ -350,9 +353,9 @@ fn check_uses_the_new_arguments_and_only_an_unchanged_service_tries_files() {
     let own = "arguments = [\"-c\", \"/var/www/html/own.conf\"]";
     for (before, is_tried) in [(own, true), ("", false)] {
         let web = planned(before, own).services.remove(0);
-        let command = web.check.unwrap().arguments.join(" ");
+        let command = web.check.unwrap().setup.arguments.join(" ");
         assert_eq!(command, "/usr/sbin/nginx -c /var/www/html/own.conf -t -q");
-        assert_eq!(web.probe_period.is_some(), is_tried);
+        assert_eq!(web.can_reload, is_tried);
     }
     assert_eq!(planned("", "check_arguments = []").services[0].check, None);
 }
@@ -367,6 +370,7 @@ fn image_comparison_names_applied_certificates_and_tokens() {
         let (bundle, cluster) = gathered(text, "old");
         let manifest = Manifest {
             roots: Default::default(),
+            history: Default::default(),
             number: 1,
             bundle,
             key: Key([7; 32]),
@@ -405,7 +409,7 @@ fn root(text: &str, content: &str) -> kodo_sealed::root::Roots {
         kodo_config::start::Start { entrypoint: vec![format!("/{content}")], ..Default::default() };
     let root = kodo_sealed::root::Root {
         settings: gathered(text, "old").1.services[0].root_hash(),
-        source: 0,
+        source: kodo_sealed::files::digest(&content),
         index: kodo_sealed::root::content("index", content.as_bytes()),
         start: start.to_bytes(),
         replaces: None,
@@ -429,6 +433,7 @@ fn deployed_root_stays_until_an_image_brings_another() {
             key: Key([1; 32]),
             listings: Default::default(),
             roots,
+            history: Default::default(),
         };
         read(
             &known,
@@ -457,4 +462,136 @@ fn deployed_root_stays_until_an_image_brings_another() {
         let stored = later.update.keep(key, known.active.image, [2; 12]).unwrap();
         assert_eq!(program(&read(&known, stored, Source::Disk).unwrap()), expected);
     }
+}
+
+/// A node whose service has a container image and files. Names such as "v1" stand for their content.
+struct Deployed(Known);
+
+impl Deployed {
+    fn text(settings: &str) -> String {
+        FILE.replace(
+            "kind = \"builtin\"",
+            &format!("oci = 'web.tar'\nfiles = 'site'\nfiles_at = '/srv'\n{settings}"),
+        )
+    }
+
+    fn listings(files: &str) -> std::collections::BTreeMap<String, Listing> {
+        let file = File { path: "page".into(), mode: 0o644, content: files.into() };
+        [("web".to_owned(), Listing::of(&[file]))].into()
+    }
+
+    /// Boots an image, and reads the update that the node has stored.
+    fn boot((container, files): (&str, &str), stored: Option<&[u8]>) -> Deployed {
+        let (text, listings) = (&Deployed::text(""), Deployed::listings(files));
+        let digests = Digests::from([("web".to_owned(), listings["web"].digest)]);
+        let image = || Running {
+            versions: Versions::new(&gathered(text, "old").1, root(text, container), &digests),
+            deploys: Deploys::of_image(listings.clone()),
+            ..running(text, "old")
+        };
+        let mut known = node1(image(), image());
+        known.active.image = kodo_config::files::image(known.active.file, &digests);
+        known.active.files = digests.clone();
+        let mut node = Deployed(known);
+        stored.into_iter().for_each(|sealed| _ = node.take(sealed.to_vec(), Source::Disk));
+        node
+    }
+
+    /// Activates an update, and returns it as the node stores it and sends it to others.
+    fn take(&mut self, sealed: Vec<u8>, source: Source) -> Result<[Vec<u8>; 2], String> {
+        let made = read(&self.0, sealed, source).map_err(|why| why.to_string())?;
+        let keys = &self.0.image.config.engine.keys;
+        let keep = |key| made.update.keep(&key, self.0.active.image, [2; 12]).unwrap();
+        let kept = [keys[0].clone(), kodo_sealed::peer_key(keys)].map(keep);
+        (self.0.running, self.0.active) = (made.keeps, made.read.active);
+        Ok(kept)
+    }
+
+    fn update(&self, (container, files): (&str, &str), settings: &str) -> Vec<u8> {
+        let text = &Deployed::text(settings);
+        let manifest = Manifest {
+            number: self.0.active.number + 1,
+            bundle: gathered(text, "old").0,
+            key: Key(random().unwrap()),
+            listings: Deployed::listings(files),
+            roots: root(text, container),
+            history: Default::default(),
+        };
+        let key = &gathered(text, "old").1.keys[0];
+        AnyUpdate::Listed(manifest).seal(key, &[self.0.active.file], [1; 12]).unwrap()
+    }
+
+    fn deploy(&mut self, version: (&str, &str)) -> [Vec<u8>; 2] {
+        self.take(self.update(version, ""), Source::Operator).unwrap()
+    }
+
+    fn has(&self, (container, files): (&str, &str)) -> bool {
+        let index = &root(&Deployed::text(""), container)["web"].index;
+        self.0.running.versions.root("web").unwrap().index == *index
+            && self.0.active.files["web"] == Deployed::listings(files)["web"].digest
+    }
+}
+
+#[test]
+fn older_image_keeps_a_deploy_and_a_newer_one_replaces_it() {
+    // A container changes, files do, and both.
+    for [v1, v2, v3, v4] in [
+        [("1", ""), ("2", ""), ("3", ""), ("4", "")],
+        [("", "1"), ("", "2"), ("", "3"), ("", "4")],
+        [("1", "1"), ("2", "2"), ("3", "3"), ("4", "4")],
+    ] {
+        let [stored, _] = Deployed::boot(v1, None).deploy(v2);
+        let mut updated = Deployed::boot(v2, Some(&stored));
+        assert_eq!(updated.0.active.versions["web"].deployed_by.as_deref(), Some("pipeline"));
+        let [stored, for_nodes] = updated.deploy(v3);
+        assert!(Deployed::boot(v1, Some(&stored)).has(v3), "a rollback, {v1:?}");
+        let newer = Deployed::boot(v4, Some(&stored));
+        assert!(newer.has(v4) && newer.0.active.versions["web"].deployed_at.is_none(), "{v4:?}");
+        for image in [v1, v2] {
+            let mut replaced = Deployed::boot(image, None);
+            replaced.take(for_nodes.clone(), Source::Peer).unwrap();
+            assert!(replaced.has(v3), "a new disk, {image:?}");
+        }
+    }
+}
+
+#[test]
+fn node_with_a_higher_number_takes_a_newer_version() {
+    let mut absent = Deployed::boot(("1", "1"), None);
+    let [stored, _] = absent.deploy(("2", "2"));
+    let mut updated = Deployed::boot(("2", "2"), Some(&stored));
+    let [stored, _] = updated.deploy(("3", "3"));
+    let mut back = Deployed::boot(("1", "1"), None);
+    let [_, for_nodes] = back.take(stored, Source::Disk).unwrap();
+    assert!(back.0.active.number < absent.0.active.number);
+    absent.take(for_nodes, Source::Peer).unwrap();
+    assert!(absent.has(("3", "3")));
+}
+
+#[test]
+fn previous_version_has_its_settings_until_another_change() {
+    let previous = |[_, for_nodes]: [Vec<u8>; 2]| {
+        let key = kodo_sealed::peer_key(&gathered(FILE, "old").1.keys);
+        let mut history = Manifest::kept_for_any_image(for_nodes, &[key]).unwrap().history;
+        history.services.remove("web").unwrap().previous.unwrap()
+    };
+    let mut node = Deployed::boot(("1", "1"), None);
+    let first = previous(
+        node.take(node.update(("2", "2"), "arguments = ['a']"), Source::Operator).unwrap(),
+    );
+    assert_eq!(first.listing.as_ref(), Deployed::listings("1").get("web"));
+    assert_eq!(first.bundle.unwrap().text, Deployed::text(""));
+    let update = node.update(("2", "2"), "arguments = ['a']\npids = 99");
+    let later = previous(node.take(update, Source::Operator).unwrap());
+    assert_eq!((later.root, later.bundle), (first.root, None));
+}
+
+#[test]
+fn update_that_began_before_another_one_finished_is_refused() {
+    let mut node = Deployed::boot(("1", "1"), None);
+    let [older, newer] = [("2", "2"), ("3", "3")].map(|version| node.update(version, ""));
+    for _ in 0..2 {
+        node.take(newer.clone(), Source::Operator).unwrap();
+    }
+    assert!(node.take(older, Source::Operator).unwrap_err().contains("another `kodo apply`"));
 }

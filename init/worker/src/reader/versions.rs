@@ -10,6 +10,7 @@ use kodo_config::cluster::{Cluster, Service};
 use kodo_config::start::Start;
 use kodo_processes::reader::Source;
 use kodo_sealed::files::{Digests, Entry, digest};
+use kodo_sealed::history::describe;
 use kodo_sealed::manifest::AnyUpdate;
 use kodo_sealed::root::{Root, Roots};
 use serde::{Deserialize, Serialize};
@@ -19,7 +20,11 @@ use crate::setup::Starts;
 /// Maps each deployable service to its root, and to a hash of everything whose change restarts the
 /// service.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
-pub(crate) struct Versions(BTreeMap<String, (Root, u64)>);
+pub(crate) struct Versions {
+    all: BTreeMap<String, (Root, u64)>,
+    /// The services whose deployed root has given way to another version in the image.
+    replaced: Vec<String>,
+}
 
 impl Versions {
     pub(crate) fn new(cluster: &Cluster, mut roots: Roots, files: &Digests) -> Versions {
@@ -29,7 +34,10 @@ impl Versions {
             let hash = digest(&(service.start_hash(), root.index.id, &root.start, files));
             Some((name, (root, hash)))
         };
-        Versions(cluster.services.iter().filter_map(version).collect())
+        Versions {
+            all: cluster.services.iter().filter_map(version).collect(),
+            replaced: Vec::new(),
+        }
     }
 
     /// Returns the versions that apply after `update`. Also rewrites the update's manifest to list
@@ -38,14 +46,16 @@ impl Versions {
         &self,
         image: &Versions,
         (update, source): (&mut AnyUpdate, Source),
-        cluster: &Cluster,
+        (old, cluster): (&Cluster, &Cluster),
         files: &Digests,
     ) -> Result<Versions, String> {
-        let mut sent = match update {
-            AnyUpdate::Listed(manifest) => std::mem::take(&mut manifest.roots),
-            AnyUpdate::Inline(_) => Roots::new(),
+        let (mut sent, history) = match update {
+            AnyUpdate::Listed(manifest) => {
+                (std::mem::take(&mut manifest.roots), manifest.history.services.clone())
+            }
+            AnyUpdate::Inline(_) => Default::default(),
         };
-        let mut roots = Roots::new();
+        let (mut roots, mut replaced) = (Roots::new(), Vec::new());
         for service @ Service { name, .. } in
             cluster.services.iter().filter(|service| service.is_deployable())
         {
@@ -57,20 +67,39 @@ impl Versions {
                     "service {name} needs another root file system: run `kodo apply` with the same kodo release as the nodes, or install an image with `kodo update`"
                 )
             };
+            let is_newer = |root: &Root| {
+                describe(original, None, None).has_older_root(&describe(
+                    root,
+                    None,
+                    history.get(name),
+                ))
+            };
+            // A rollback may have left a root that was built for other settings.
+            let stays = |root: &&Root| {
+                fits(root)
+                    || old
+                        .services
+                        .iter()
+                        .any(|old| old.name == *name && old.root_hash() == service.root_hash())
+            };
             let root = match (source, sent.remove(name)) {
                 (Source::Operator, Some(root)) if root == *original => root,
                 (Source::Operator, Some(root)) => Root { replaces, ..root },
                 (Source::Operator, None) => self
                     .root(name)
-                    .into_iter()
-                    .chain([original])
-                    .find(|root| fits(root))
+                    .filter(stays)
+                    .or(Some(original).filter(|root| fits(root)))
                     .ok_or_else(refusal)?
                     .clone(),
                 (_, Some(root)) if root.replaces == replaces || !fits(original) => root,
+                (_, Some(root)) if is_newer(&root) => Root { replaces, ..root },
                 // No root was deployed, or it was deployed over an older image: use this image's
                 // root.
-                _ => original.clone(),
+                (_, root) => {
+                    let is_other = root.is_some_and(|root| root.origin() != original.origin());
+                    replaced.extend(is_other.then(|| name.clone()));
+                    original.clone()
+                }
             };
             if root.replaces.is_some() {
                 let AnyUpdate::Listed(manifest) = update else { return Err(refusal()) };
@@ -78,11 +107,23 @@ impl Versions {
             }
             roots.insert(name.clone(), root);
         }
-        Ok(Versions::new(cluster, roots, files))
+        Ok(Versions { replaced, ..Versions::new(cluster, roots, files) })
+    }
+
+    pub(super) fn was_replaced(&self, service: &str) -> bool {
+        self.replaced.iter().any(|name| name == service)
+    }
+
+    pub(super) fn roots(&self) -> impl Iterator<Item = (&String, &Root)> {
+        self.all.iter().map(|(name, (root, _))| (name, root))
+    }
+
+    pub(super) fn hash(&self, service: &str) -> Option<u64> {
+        self.all.get(service).map(|(_, hash)| *hash)
     }
 
     pub(super) fn root(&self, service: &str) -> Option<&Root> {
-        self.0.get(service).map(|(root, _)| root)
+        self.all.get(service).map(|(root, _)| root)
     }
 
     /// The index of a service's deployed root; `None` if the service uses the root from the image.
@@ -92,7 +133,7 @@ impl Versions {
 
     /// The name of the directory in which a service runs.
     pub(super) fn directory(&self, image: &Versions, service: &str) -> String {
-        match self.0.get(service).zip(image.0.get(service)) {
+        match self.all.get(service).zip(image.all.get(service)) {
             Some(((_, own), (_, original))) if own != original => format!("{service}@{own:016x}"),
             _ => service.to_owned(),
         }
@@ -100,7 +141,7 @@ impl Versions {
 
     /// Overrides the image's start settings in `starts` with the start settings of these roots.
     pub(super) fn starts(&self, mut starts: Starts) -> Result<Starts, String> {
-        for (name, (root, _)) in &self.0 {
+        for (name, (root, _)) in &self.all {
             starts.insert(name.clone(), Start::from_bytes(&root.start)?);
         }
         Ok(starts)
@@ -110,8 +151,8 @@ impl Versions {
         let status = |root: &Root| ServiceRoot {
             settings: api::hash(root.settings),
             source: api::hash(root.source),
-            deployed: root.replaces.map(|_| api::hash(digest(&root.index.id))),
+            deployed: root.replaces.map(|_| api::hash(root.digest())),
         };
-        self.0.iter().map(|(name, (root, _))| (name.clone(), status(root))).collect()
+        self.all.iter().map(|(name, (root, _))| (name.clone(), status(root))).collect()
     }
 }

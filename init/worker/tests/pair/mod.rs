@@ -97,6 +97,7 @@ pub(crate) struct World {
     pub(crate) claims: Vec<(usize, bool)>,
     /// The nodes whose service was sent its reload signal.
     pub(crate) reloads: Vec<usize>,
+    pub(crate) tasks: Vec<kodo_node::trial::Task>,
     /// The requests of each node to its helpers.
     pub(crate) acts: Vec<(usize, Action)>,
     /// Until then, the first node is cut off and removes no VIP, as while a driver resets its NIC.
@@ -151,6 +152,7 @@ impl World {
             probed_at: Duration::ZERO,
             claims: Vec::new(),
             reloads: Vec::new(),
+            tasks: Vec::with_capacity(16),
             acts: Vec::new(),
             resetting_until: Duration::ZERO,
             has_stranger: false,
@@ -236,6 +238,7 @@ impl World {
             }
             Output::Gate(_, passage) => self.gates.push((self.now, n, passage)),
             Output::Log(LogLine { .. }) => self.lines += 1,
+            Output::Trial(task) => self.tasks.push(task),
             Output::Reload(_) => self.reloads.push(n),
             Output::Halt(_) => self.halted_at = Some(self.now),
             Output::FeedWatchdog if self.halted_at.is_none() => self.fed_at[n] = self.now,

@@ -387,6 +387,8 @@ impl World {
             | Output::PassPeerings(_)
             | Output::Disconnect(_)
             | Output::Reload(_)
+            | Output::Trial(_)
+            | Output::Defer
             | Output::Drill(_)
             | Output::GoAlone(_)
             | Output::QueryPower(_)

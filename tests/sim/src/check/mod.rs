@@ -264,6 +264,11 @@ impl Checks {
         self.liveness.obeyed(wish);
     }
 
+    /// A deploy moves a role as `kodo move --once` does.
+    pub(crate) fn deployed(&mut self, node: usize) {
+        self.liveness.obeyed(Wish::Move(node));
+    }
+
     pub(crate) fn has_declared_dead(&self) -> bool {
         self.declared_dead.0 != 0
     }

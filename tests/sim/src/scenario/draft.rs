@@ -91,6 +91,7 @@ pub fn calm(seed: u64) -> Plan {
         endures: None,
         calm: secs(3),
         patience: None,
+        deploy: None,
     }
 }
 

@@ -5,6 +5,7 @@
 mod availability;
 mod boots;
 mod data;
+mod deploys;
 mod disks;
 mod draft;
 mod fence;
@@ -161,6 +162,7 @@ static ALL: &[Scenario] = &[
     operators::CLONES,
     reload::RELOAD_GOOD,
     reload::RELOAD_BAD,
+    deploys::DEPLOY,
     reload::KEY_ROTATION,
     reload::RELOAD_COORDINATOR_DIES,
     witness::WITNESS_POWER_LOSS,

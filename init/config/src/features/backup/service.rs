@@ -86,6 +86,7 @@ fn jobs(sink: &mut Sink<'_>, entry: &Entry<Table>) -> Vec<Job> {
         Job {
             name: task.word().to_owned(),
             schedule: times.get_ref().clone(),
+            time_zone: None,
             command: task.command(arguments),
             timeout: TIMEOUT,
             max_age: gap.map(|gap| gap + gap.min(GRACE)),
@@ -181,6 +182,7 @@ fn root(table: &Entry<Table>, memory: u64) -> Root {
         notifies: false,
         shared_memory: None,
         check_arguments: None,
+        check_lacks_hook: false,
         document_root: None,
         lacks_secrets: false,
         layout: Layout { writable_size: Some(memory), ..Layout::default() },

@@ -44,6 +44,7 @@ impl Named for Proxy {
     fn rows(&self, _: Option<&Self>) -> Vec<Row> {
         let Proxy {
             name: _,
+            is_short: _,
             group,
             addresses,
             port,

@@ -49,6 +49,9 @@ defaults
   timeout tunnel 1h
 ";
 
+/// Waits for [`kodo_node::limits::DEFERRAL`] while the server's SYNs are dropped, and for 7 s if it refuses.
+const WAITS: &str = "  timeout connect 15s\n  retries 7\n";
+
 /// Only for servers with health checks. Any other server would stay down for ever.
 const KEEP_STATES: &str = "  load-server-state-from-file global";
 
@@ -140,6 +143,11 @@ pub fn configuration(cluster: &Cluster, service: &Service) -> String {
                     "  mode tcp\n  timeout tunnel {}ms",
                     route.timeout.min(proxy.client_timeout).as_millis()
                 );
+            }
+            if proxy.is_short && usize::try_from(n) == Ok(proxy.routes.len()) {
+                out += WAITS;
+                // A service that stops would close an idle connection under the next request.
+                out += if proxy.tcp { "" } else { "  option http-server-close\n" };
             }
             match &route.redirect {
                 Some((url, status)) => redirect(&mut out, url, *status, https),

@@ -329,6 +329,7 @@ fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Optio
         tcp,
         accept_proxy: plain(senders),
         acme,
+        is_short: raw.service.is_some(),
         remove_headers,
         set_headers,
         set_response_headers,

@@ -143,6 +143,7 @@ fn root(origin: Spanned<Origin>) -> Root {
         notifies: false,
         shared_memory: None,
         check_arguments: Some(vec!["-c".into()]),
+        check_lacks_hook: false,
         document_root: None,
         lacks_secrets: false,
         layout: Default::default(),

@@ -104,7 +104,10 @@ impl Named for Service {
     }
 }
 
-fn job(Job { name, schedule, command, timeout, max_age, begins_at_once: _ }: &Job) -> String {
+fn job(job: &Job) -> String {
+    let Job { name, schedule, time_zone, command, timeout, max_age, begins_at_once: _ } = job;
+    let zone = time_zone.as_ref().map(|zone| format!(" in {}, {}", zone.name, zone.rule));
+    let schedule = format!("{schedule}{}", zone.unwrap_or_default());
     let age = max_age.map(|age| format!(", max_age {}", time(age))).unwrap_or_default();
     format!("{name} ({schedule}: {command:?} within {}{age})", time(*timeout))
 }
@@ -170,6 +173,7 @@ fn root(root: &Root, old: Option<&Root>) -> Vec<Row> {
         shared_memory,
         document_root: _,
         lacks_secrets: _,
+        check_lacks_hook: _,
         layout: Layout { whole_packages, places, persistent, writable_size },
     } = root;
     let (deploy, images) = (Takes::Deploy, Takes::Images);

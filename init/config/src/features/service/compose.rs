@@ -128,6 +128,7 @@ pub(crate) fn kind(
         files_at: words.files_at.map(Spanned::into_inner),
         document_root: words.document_root,
         check_arguments: words.check_arguments.filter(|_| !has_agent),
+        check_lacks_hook: words.check_lacks_hook,
         command: command.map(Spanned::into_inner),
         arguments,
         environment: as_secrets(words.environment),

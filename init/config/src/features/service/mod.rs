@@ -13,6 +13,7 @@ mod files;
 pub(crate) mod job;
 pub(crate) mod probe;
 pub mod recipe;
+mod schedule;
 #[cfg(feature = "seccomp")]
 pub mod seccomp;
 pub mod start;
@@ -281,7 +282,6 @@ fn service(
     ];
     own.need_origin
         .extend(of_roots.into_iter().filter_map(|(key, place)| Some((key.to_owned(), place?))));
-    let jobs = job::read(sink, jobs);
     let named = raw.recipe.is_some();
     let followed = raw.recipe.and_then(|named| recipe::follow(sink, &named, edition, load));
     // The recipe could not be read, so it is not known what the service runs.
@@ -311,7 +311,9 @@ fn service(
         (base.arguments, base.ready, base.stop_signal, base.reload_signal) =
             (None, None, None, None);
     }
-    let mut words = own.over(sink, base);
+    let is_built_in = matches!(recipe.as_ref().map(Spanned::get_ref), Some(Recipe::Ready(_)));
+    let mut words = own.over(sink, base, is_built_in && edition == Edition::Current);
+    let jobs = job::read(sink, jobs, words.environment.contains_key("CRON_TZ"), load);
     let other_ports = raw
         .other_ports
         .into_iter()

@@ -191,6 +191,7 @@ pub(crate) struct Words {
     pub(crate) reload_signal: Option<Signal>,
     pub(crate) layout: Layout,
     pub(crate) lacks_secrets: bool,
+    pub(crate) check_lacks_hook: bool,
     /// The service's own settings that need an origin, with their places.
     pub(crate) need_origin: Vec<(String, Range<usize>)>,
 }
@@ -202,13 +203,14 @@ impl Words {
     }
 
     /// Joins a service's settings with its recipe's. Lists and tables are merged; otherwise the
-    /// service's setting counts.
-    pub(crate) fn over(self, sink: &mut Sink<'_>, base: Self) -> Self {
+    /// service's setting counts. Unless `keeps_check`, an own `before_start` ends the recipe's check, which
+    /// the hash of earlier releases depends on.
+    pub(crate) fn over(self, sink: &mut Sink<'_>, base: Self, keeps_check: bool) -> Self {
         let both =
             |base: BTreeMap<_, _>, own| base.into_iter().chain::<BTreeMap<_, _>>(own).collect();
-        // The recipe's check fits neither another program nor files that `before_start` generates.
-        let starts_differently = self.command.is_some() || self.before_start.is_some();
-        let inherited_check = base.check_arguments.filter(|_| !starts_differently);
+        let has_hook = self.before_start.is_some();
+        let fits = self.command.is_none() && (keeps_check || !has_hook);
+        let inherited_check = base.check_arguments.filter(|_| fits);
         Self {
             origin: joined(sink, self.origin, base.origin),
             keep: [base.keep, self.keep].concat(),
@@ -217,6 +219,7 @@ impl Words {
             parameters: both(base.parameters, self.parameters),
             files_at: self.files_at.or(base.files_at),
             document_root: self.document_root.or(base.document_root),
+            check_lacks_hook: has_hook && self.check_arguments.is_none(),
             check_arguments: self.check_arguments.or(inherited_check),
             command: self.command.or(base.command),
             arguments: self.arguments.or(base.arguments),
@@ -314,6 +317,7 @@ pub(crate) fn check(sink: &mut Sink<'_>, keys: &[(String, Range<usize>)], table:
         parameters: table.parameters.map(|all| parameters(sink, all)).unwrap_or_default(),
         files_at: take_place(sink, table.files_at),
         document_root: take_place(sink, table.document_root).map(Spanned::into_inner),
+        check_lacks_hook: false,
         check_arguments: table.check_arguments.map(|all| arguments(sink, all)),
         command,
         directory: take_place(sink, table.directory).map(Spanned::into_inner),

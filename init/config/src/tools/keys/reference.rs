@@ -184,7 +184,7 @@ fn reference_of_limits_is_current() {
         ("IPv6 addresses of all VIPs", node::VIP_ADDRESSES_IPV6),
         ("balancers", balancer::BALANCERS),
         ("server entries of all balancers", balancer::SERVERS),
-        ("drained servers", engine::MARKS),
+        ("drained servers, and failed jobs without a volume", engine::MARKS),
         ("proxies", proxy::PROXIES),
         ("certificates by ACME", kodo_settings::acme::CERTIFICATES),
         ("NICs of a node", node::NICS),

@@ -4,7 +4,7 @@ use kodo_api::{Applied, Install};
 use kodo_config::Update;
 use kodo_config::files::File;
 use kodo_node::io::{Action, ServiceId};
-use kodo_processes::files::{FromFiles, Report, ToFiles};
+use kodo_processes::files::{Candidate, FromFiles, Report, ToFiles};
 use kodo_processes::svc::Readiness;
 
 use super::*;
@@ -191,15 +191,11 @@ fn new_pages_alone_are_served_at_once() {
     }
 
     // A trial gets its verdict.
-    send_message(&files, &FromFiles::Try(ServiceId(0), 7, Duration::from_secs(60))).unwrap();
-    bench.turn();
-    assert!(matches!(next(&files), Some((ToFiles::Partition(None), None))));
-    assert!(matches!(next(&files), Some((ToFiles::Settled(_), None))));
-    bench.pid1.drive_reloads(bench.pid1.reload.files.deadline());
-    assert!(matches!(
-        next(&files),
-        Some((ToFiles::Verdict(7, kodo_processes::files::Verdict::NotRunning), None))
-    ));
+    let candidate =
+        Candidate { offer: 7, id: ServiceId(0), check: None, versions: Vec::new(), reloads: true };
+    bench.pid1.try_service(kodo_channel::memory::encode(&candidate).ok());
+    let last = core::iter::from_fn(|| next::<ToFiles>(&files)).last().map(|(message, _)| message);
+    assert_eq!(last, Some(ToFiles::Passed(7, ServiceId(0), Default::default())));
 }
 
 #[test]

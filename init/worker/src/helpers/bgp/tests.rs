@@ -3,9 +3,9 @@
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
-use kodo_api::{PEERING_TRIAL, TrialState};
 use kodo_config::bgp::bird::configuration;
 use kodo_config::cluster::{Announcement, Community, Peer, Session};
+use kodo_node::trial::Evidence;
 
 use super::*;
 use crate::namespaces::{self, Namespace};
@@ -118,7 +118,7 @@ fn bird_as_the_router_gets_the_chosen_routes_with_each_kind_of_session() {
 }
 
 #[test]
-fn trial_is_undone_only_if_something_that_worked_fails() {
+fn peers_on_trial_are_worse_only_if_something_that_worked_fails() {
     let address = |last: &u8| IpAddr::from([10, 0, 0, *last]);
     let of = |lasts: &[u8]| {
         speaker(
@@ -127,26 +127,19 @@ fn trial_is_undone_only_if_something_that_worked_fails() {
     };
     // The staged peers, the sessions before and during the trial, and the result. The active peers are 2 and 3.
     for (staged, before, during, state) in [
-        (&[9][..], &[2, 3][..], &[2, 3][..], TrialState::Undone),
-        (&[2, 3], &[2, 3], &[3], TrialState::Undone),
-        (&[2, 3, 9], &[2, 3], &[2, 3], TrialState::Passed),
-        (&[9], &[2], &[2, 9], TrialState::Passed),
-        (&[9], &[], &[], TrialState::Passed),
+        (&[9][..], &[2, 3][..], &[2, 3][..], Evidence::Worse),
+        (&[2, 3], &[2, 3], &[3], Evidence::Worse),
+        (&[2, 3, 9], &[2, 3], &[2, 3], Evidence::Tolerable),
+        (&[9], &[2], &[2, 9], Evidence::Good),
+        (&[9], &[], &[], Evidence::Tolerable),
     ] {
         let active = of(&[2, 3]);
-        let mut trial = Trial::new(
-            Duration::ZERO,
-            7,
-            of(staged),
-            &active,
-            before.iter().map(address).collect(),
-        );
-        let mut peerings = text::peerings(&trial.speaker(&active).unwrap(), "", "");
+        let trial = Trial { staged: of(staged), had_session: before.iter().map(address).collect() };
+        let mut peerings = text::peerings(&trial.speaker(&active), "", "");
         for peering in &mut peerings {
             peering.established = during.iter().any(|last| address(last) == peering.peer);
         }
         assert_eq!(established(&peerings).len(), during.len(), "removed peers stay meanwhile");
-        assert_eq!(trial.judge(PEERING_TRIAL, &peerings).state, state, "{staged:?}");
-        assert_eq!(trial.speaker(&active).is_none(), state == TrialState::Undone);
+        assert_eq!(trial.judge(&active, &peerings).0, state, "{staged:?}");
     }
 }

@@ -22,7 +22,7 @@ use std::os::fd::{AsFd as _, OwnedFd};
 use std::os::unix::fs::FileExt as _;
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
-use std::sync::mpsc::{self, RecvTimeoutError, SyncSender};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use kodo_api::{Applied, Install, Storage};
@@ -32,7 +32,6 @@ use kodo_config::files::{DIRECTORY, Entry, Listing};
 use kodo_engine::Key;
 use kodo_node::fact::Class;
 use kodo_processes::files::{DISK_TIMEOUT, FromFiles, Report, ToFiles};
-use kodo_processes::svc::ServiceSetup;
 use kodo_sealed::transfer::{self, Extent, Message};
 use kodo_sys::disk::Disk;
 use kodo_sys::seqpacket::Channel;
@@ -43,7 +42,6 @@ use self::persistence::Persistence;
 use self::site::Site;
 use self::store::Store;
 use self::update::Update;
-use super::svc;
 use crate::helpers::files::plan::Plan;
 
 /// Size limit of a [`Plan`]: an update, sealed and in clear, with room to spare.
@@ -66,7 +64,6 @@ pub(crate) struct Host {
     blocks: PathBuf,
     open: fn(&Path) -> Result<Disk>,
     disk_timeout: Duration,
-    check: fn(ServiceSetup) -> std::result::Result<(), String>,
 }
 
 pub(crate) fn run(pid1: Link) -> Result<()> {
@@ -81,7 +78,6 @@ pub(crate) fn run(pid1: Link) -> Result<()> {
         indexes: kodo_sealed::root::DIRECTORY.into(),
         open: Disk::open,
         disk_timeout: DISK_TIMEOUT,
-        check: svc::check::run,
     };
     serve(pid1, host)
 }
@@ -89,8 +85,6 @@ pub(crate) fn run(pid1: Link) -> Result<()> {
 enum Event {
     /// `None` when PID 1's end is closed.
     Pid1(Option<(ToFiles, Option<OwnedFd>)>),
-    /// The result of the check of a service, for the offer with this key.
-    Checked(Key, String, std::result::Result<(), String>),
     /// A piece from the state partition.
     Content(Vec<Extent>),
     Loaded(Result<()>),
@@ -102,7 +96,6 @@ enum Event {
 struct Helper {
     pid1: Link,
     host: Host,
-    events: SyncSender<Event>,
     store: Store,
     persistence: Persistence,
     /// The sites, keyed by the name of their root's directory.
@@ -123,10 +116,8 @@ struct Helper {
     /// Bytes that were loaded or stored for the active update, and when that was last reported.
     progress: u64,
     progress_reported_at: Duration,
-    /// Whether a check command runs.
-    checking: bool,
-    /// The number of the latest trial.
-    trials: u64,
+    /// The number of the latest offer.
+    offers: u64,
     reported: Report,
 }
 
@@ -143,11 +134,10 @@ fn serve(pid1: Link, host: Host) -> Result<()> {
     })?;
     let store = Store::new(host.work.join("store"))?;
     let mut helper = Helper {
-        persistence: Persistence::start(store.directory().to_owned(), host.open, events.clone())?,
+        persistence: Persistence::start(store.directory().to_owned(), host.open, events)?,
         sites: Site::all_saved(&host.work),
         pid1,
         host,
-        events,
         store,
         offer: None,
         active: None,
@@ -159,13 +149,10 @@ fn serve(pid1: Link, host: Host) -> Result<()> {
         disk_due_at: Duration::ZERO,
         progress: 0,
         progress_reported_at: Duration::ZERO,
-        checking: false,
-        trials: 0,
+        offers: 0,
         reported: Report::default(),
     };
-    for service in Vec::from_iter(helper.sites.keys().cloned()) {
-        helper.restore(&service);
-    }
+    helper.restore_all();
     loop {
         let has_deadline = helper.offer.is_some() || helper.awaits_disk();
         match queue.recv_timeout(if has_deadline { TICK } else { Duration::MAX }) {
@@ -173,7 +160,7 @@ fn serve(pid1: Link, host: Host) -> Result<()> {
             Ok(event) => helper.handle(event)?,
             Err(RecvTimeoutError::Timeout) => {}
         }
-        helper.watch_operator();
+        helper.expire_offer();
         helper.watch_disk();
         helper.advance()?;
     }
@@ -184,12 +171,6 @@ impl Helper {
         match event {
             Event::Pid1(None) => {}
             Event::Pid1(Some((request, memory))) => return self.request(request, memory),
-            Event::Checked(key, service, result) => {
-                self.checking = false;
-                if self.offer.as_ref().is_some_and(|offer| offer.update.plan.key == key) {
-                    self.checked(&service, result);
-                }
-            }
             Event::Content(extents) => {
                 self.disk_answered(size(&extents));
                 if let Some(Err(error)) = self
@@ -228,18 +209,19 @@ impl Helper {
         match request {
             ToFiles::Offer => {
                 // The content of an interrupted transfer is kept for this one.
-                if let Some(previous) = self.offer.take() {
-                    self.roll_back(&previous.update.plan.services);
-                }
                 let (update, opened) = self.open(memory)?;
+                // Of two commands that overlap, the older one fails at its next request.
+                if self.offer.as_ref().is_some_and(|offer| offer.outranks(&update.plan)) {
+                    return Ok(());
+                }
+                self.withdraw();
+                self.offers += 1;
                 self.offer = Some(Offer::new(update, opened.err().map(|error| error.to_string())));
             }
             ToFiles::Activate { serial, stored_on } => {
                 let (update, opened) = self.open(memory)?;
-                if let Some(offer) =
-                    self.offer.take().filter(|offer| offer.update.plan.key != update.plan.key)
-                {
-                    self.roll_back(&offer.update.plan.services);
+                if self.offer.take().is_some_and(|offer| offer.update.plan.key != update.plan.key) {
+                    self.restore_all();
                 }
                 self.persistence.cancel();
                 (self.serial, self.progress) = (serial, 0);
@@ -271,7 +253,15 @@ impl Helper {
                 }
                 self.collect_garbage();
             }
-            ToFiles::Verdict(number, verdict) => self.follow(number, verdict)?,
+            ToFiles::Apply(token, id) => {
+                let result = self.apply(id).map_err(|error| error.to_string());
+                self.pid1.send(&FromFiles::Applied(token, result))?;
+            }
+            ToFiles::Passed(number, id, passed) => self.handle_passed(number, id, passed),
+            ToFiles::Undo(token, number, failure) => {
+                self.undo(number, failure);
+                self.pid1.send(&FromFiles::Applied(token, Ok(())))?;
+            }
         }
         Ok(())
     }
@@ -302,8 +292,11 @@ impl Helper {
     fn transfer(&mut self, memory: Option<OwnedFd>) -> Result<()> {
         let memory = memory.ok_or(ErrorKind::InvalidInput)?;
         let sealed = content(memory.try_clone()?, transfer::LARGEST)?;
-        let unknown =
-            || Error::other("this node does not know the update, or another one replaced it");
+        let unknown = || {
+            Error::other(
+                "this node does not know the update: another `kodo apply` has replaced it, or the node has restarted",
+            )
+        };
         let offered = self.offer.as_mut().and_then(|offer| {
             let message = Message::open(sealed.clone(), &offer.update.plan.key)?;
             offer.asked_at = clock::boottime();
@@ -324,6 +317,7 @@ impl Helper {
         let answer = match (message, refusal) {
             (Message::Cancel, _) if is_offer => {
                 self.withdraw();
+                self.collect_garbage();
                 Message::Cancel
             }
             (_, Some(why)) => return Err(Error::other(why)),
@@ -337,16 +331,20 @@ impl Helper {
                 let ranges = transfer::pieces(ranges).next().unwrap_or_default();
                 if !ranges
                     .iter()
-                    .all(|range| update.wanted.contains_key(&range.id) && self.store.has(&range.id))
+                    .all(|range| update.entry(&range.id).is_some() && self.store.has(&range.id))
                 {
                     return Err(Error::other("this node does not have these files either"));
                 }
                 Message::Content(store::read(self.store.directory(), &ranges)?)
             }
             (Message::Try(service), _) if is_offer => Message::Trial(self.try_service(&service)?),
+            (Message::AskNotes(service), _) if is_offer => {
+                Message::Notes(self.offer.iter().flat_map(|offer| offer.notes(&service)).collect())
+            }
             _ => return Err(unknown()),
         };
         if is_offer {
+            self.pid1.send(&FromFiles::Reminder)?;
             self.prepare_offer()?;
         }
         let memory = File::from(memory);
@@ -442,8 +440,11 @@ impl Helper {
         }
         let installed =
             self.sites.values().flat_map(|site| &site.active.entries).map(|entry| &entry.id);
-        let used =
-            updates.flat_map(|update| update.wanted.keys()).chain(installed).copied().collect();
+        let used = updates
+            .flat_map(|update| update.wanted.keys().chain(update.spare.keys()))
+            .chain(installed)
+            .copied()
+            .collect();
         if let Err(error) = self.store.retain(&used) {
             self.log(Class::WARN, format!("removing unused files: {error}"));
         }

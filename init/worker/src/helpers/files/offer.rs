@@ -1,8 +1,6 @@
-//! An update that an operator has announced: receives its content, and tries it service by service.
+//! An update that an operator has announced: receives its content, and installs it for the node's trial.
 //!
-//! A trial runs the check command on a staged root, and then gives the files to the running
-//! service, or has PID 1 restart it in its new root. The node rolls back by itself if the service
-//! fails or the operator disappears.
+//! The node decides on that trial. This helper only carries out its steps, and keeps the results.
 
 use std::collections::BTreeMap;
 use std::io::Error;
@@ -10,19 +8,21 @@ use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::time::Duration;
 
+use kodo_api::Install;
 use kodo_node::fact::Class;
-use kodo_processes::files::{FromFiles, Verdict};
+use kodo_node::io::ServiceId;
+use kodo_processes::files::{Candidate, FromFiles, Passed};
 use kodo_sealed::transfer::Trial;
 use kodo_sys::{Result, clock};
 
-use super::{Event, Helper, Update, site};
-use crate::helpers::files::plan::Delivery;
+use super::{Helper, Update, site};
+use crate::helpers::files::plan::{Delivery, Plan};
 
-/// Time without a request after which files on trial are rolled back.
-pub(super) const ABANDONED: Duration = Duration::from_secs(60);
 /// Time without a request after which the content is dropped. Until then the update can still
 /// become active, which may have to wait for services to stop.
 const EXPIRED: Duration = Duration::from_secs(30 * 60);
+/// The directory of the root in which a check command runs.
+const STAGED: &str = "staged";
 
 pub(super) struct Offer {
     pub(super) update: Update,
@@ -30,23 +30,39 @@ pub(super) struct Offer {
     pub(super) refusal: Option<String>,
     /// The time of the operator's latest request.
     pub(super) asked_at: Duration,
-    trials: BTreeMap<String, Phase>,
-}
-
-enum Phase {
-    Checking,
-    /// PID 1 judges the trial with this number.
-    Watching(u64),
-    Ended(Trial),
+    /// The services that the node was asked to try. `None` until one has passed.
+    tried: BTreeMap<ServiceId, Option<Passed>>,
+    /// Why the trial has failed.
+    failure: Option<String>,
 }
 
 impl Offer {
     pub(super) fn new(update: Update, refusal: Option<String>) -> Offer {
-        Offer { update, refusal, asked_at: clock::boottime(), trials: BTreeMap::new() }
+        let asked_at = clock::boottime();
+        Offer { update, refusal, asked_at, tried: BTreeMap::new(), failure: None }
     }
 
-    fn delivery(&self, service: &str) -> Option<Delivery> {
-        self.update.plan.services.iter().find(|planned| planned.service == service).cloned()
+    /// Whether its command is still at work, and began after that of `other`.
+    pub(super) fn outranks(&self, other: &Plan) -> bool {
+        (1..self.update.plan.began_at).contains(&other.began_at)
+            && clock::boottime() < self.asked_at + kodo_node::trial::SILENCE
+    }
+
+    /// What the check command of a service has printed for the operator.
+    pub(super) fn notes(&self, service: &str) -> Vec<String> {
+        let own = self.update.plan.services.iter().find(|delivery| delivery.service == service);
+        let passed = own.and_then(|delivery| self.tried.get(&delivery.id)?.as_ref());
+        passed.map(|passed| passed.notes.clone()).unwrap_or_default()
+    }
+}
+
+impl Plan {
+    /// The deliveries that are tried together with `own`, which is among them.
+    fn tried_with<'a>(&'a self, own: &'a Delivery) -> impl Iterator<Item = &'a Delivery> {
+        self.services.iter().filter(|other| {
+            let are_new = own.version.is_some() && other.version.is_some();
+            other.id == own.id || (are_new && other.group == own.group)
+        })
     }
 }
 
@@ -57,6 +73,12 @@ impl Helper {
         let has_grown =
             self.offer.as_mut().is_some_and(|offer| std::mem::take(&mut offer.update.has_grown));
         if has_grown {
+            self.collect_garbage();
+        }
+        let is_short = |offer: &Offer| has_grown && self.check_memory(&offer.update).is_err();
+        if self.offer.as_ref().is_some_and(is_short)
+            && self.active.as_mut().is_some_and(Update::drop_spare)
+        {
             self.collect_garbage();
         }
         let Some(mut offer) = self.offer.take() else { return Ok(()) };
@@ -73,196 +95,106 @@ impl Helper {
         result
     }
 
-    /// Starts the trial of a service, unless it has begun. Returns its state.
+    /// Starts the trial of a service, unless it has begun or must wait. Returns its state.
     pub(super) fn try_service(&mut self, service: &str) -> Result<Trial> {
         let offer =
-            self.offer.as_ref().ok_or_else(|| Error::other("the update is active already"))?;
-        if !offer.trials.contains_key(service) {
-            let delivery = offer.delivery(service);
-            let delivery =
-                delivery.ok_or_else(|| Error::other(format!("{service} has no files")))?;
-            if self.store.missing(&offer.update.wanted).next().is_some() {
-                return Err(Error::other("the files have not arrived completely"));
-            }
-            match delivery.check {
-                Some(_) => self.start_check(&delivery)?,
-                None => self.start_watch(&delivery),
-            }
+            self.offer.as_mut().ok_or_else(|| Error::other("the update is active already"))?;
+        let plan = Arc::clone(&offer.update.plan);
+        let delivery = plan.services.iter().find(|planned| planned.service == service);
+        let delivery = delivery.ok_or_else(|| Error::other(format!("{service} has no files")))?;
+        if let Some(why) = &offer.failure {
+            return Ok(Trial::Failed(why.clone()));
         }
-        Ok(match self.offer.as_ref().and_then(|offer| offer.trials.get(service)) {
-            Some(Phase::Ended(trial)) => trial.clone(),
-            _ => Trial::Running,
+        if let Some(Some(Passed { checked, probed, .. })) = offer.tried.get(&delivery.id) {
+            return Ok(Trial::Passed { checked: *checked, probed: *probed });
+        }
+        if self.store.missing(&offer.update.wanted).next().is_some() {
+            return Err(Error::other("the files have not arrived completely"));
+        }
+        if self.applied.install != Install::Working && offer.tried.values().all(Option::is_some) {
+            let candidate = self.candidate(&plan, delivery)?;
+            let memory = kodo_channel::memory::encode(&candidate)?;
+            self.pid1.send_with(&FromFiles::Try, Some(memory.as_fd()))?;
+            self.offer.iter_mut().for_each(|offer| _ = offer.tried.insert(delivery.id, None));
+        }
+        Ok(Trial::Running)
+    }
+
+    /// Describes the trial of a service, and makes the root for its check command.
+    fn candidate(&self, plan: &Plan, delivery: &Delivery) -> Result<Candidate> {
+        let site = self.sites.get(&delivery.directory);
+        let mut check = delivery.check.clone();
+        if let Some((root, site)) =
+            check.as_mut().and_then(|check| check.setup.root.as_mut()).zip(site)
+        {
+            let staged = self.host.work.join(STAGED);
+            site.stage(&staged, delivery.listing.as_ref().unwrap_or(&site.active), &self.store)?;
+            root.directory = staged.display().to_string();
+        }
+        let active = site.map(|site| &site.active);
+        let has_new_files = delivery.listing.as_ref().is_some_and(|new| Some(new) != active);
+        // Without the active update's roots there is nothing to return to.
+        let versions = plan.tried_with(delivery).filter(|_| self.applied.install == Install::Done);
+        Ok(Candidate {
+            offer: self.offers,
+            id: delivery.id,
+            check,
+            versions: versions.filter_map(|other| other.version.clone()).collect(),
+            reloads: delivery.can_reload && has_new_files,
         })
     }
 
-    fn enter(&mut self, service: &str, phase: Phase) {
-        if let Some(offer) = &mut self.offer {
-            offer.trials.insert(service.to_owned(), phase);
-        }
-    }
-
-    fn start_check(&mut self, delivery: &Delivery) -> Result<()> {
-        let (Some(mut setup), Some(site), Some(offer)) =
-            (delivery.check.clone(), self.sites.get(&delivery.directory), &self.offer)
-        else {
-            return Ok(());
-        };
-        if self.checking {
-            // The operator asks again.
-            return Ok(());
-        }
-        let staged = self.host.work.join("staged");
-        site.stage(&staged, delivery.listing.as_ref().unwrap_or(&site.active), &self.store)?;
-        if let Some(root) = &mut setup.root {
-            root.directory = staged.display().to_string();
-        }
-        let (check, events) = (self.host.check, self.events.clone());
-        let (key, service) = (offer.update.plan.key.clone(), delivery.service.clone());
-        std::thread::Builder::new().spawn(move || {
-            let result = check(setup);
-            // What remains is removed before the next check.
-            let _ = site::discard(&staged);
-            let _ = events.send(Event::Checked(key, service, result));
-        })?;
-        self.checking = true;
-        self.enter(&delivery.service, Phase::Checking);
-        Ok(())
-    }
-
-    pub(super) fn checked(&mut self, service: &str, result: std::result::Result<(), String>) {
-        let Some(delivery) = self.offer.as_ref().and_then(|offer| offer.delivery(service)) else {
-            return;
-        };
-        match result {
-            Ok(()) => self.start_watch(&delivery),
-            Err(why) => self.fail(service, why),
-        }
-    }
-
-    fn start_watch(&mut self, delivery: &Delivery) {
-        if delivery.version.is_some() {
-            return match self.try_versions(delivery.group) {
-                Ok(()) => self.enter(&delivery.service, Phase::Watching(self.trials)),
-                Err(error) => self.fail(&delivery.service, error.to_string()),
-            };
-        }
-        let active = self.sites.get(&delivery.directory).map(|site| &site.active);
-        let has_new_files = delivery.listing.as_ref().is_some_and(|new| Some(new) != active);
-        let phase = match delivery.probe_period.filter(|_| has_new_files) {
-            Some(period) => {
-                self.trials += 1;
-                // This fails only if PID 1 is gone, which the next report notices.
-                let _ = self.pid1.send(&FromFiles::Try(delivery.id, self.trials, period));
-                Phase::Watching(self.trials)
-            }
-            None => {
-                Phase::Ended(Trial::Passed { checked: delivery.check.is_some(), probed: false })
-            }
-        };
-        self.enter(&delivery.service, phase);
-    }
-
-    /// Asks PID 1 to try the new versions of all services of `group` together, because they may
-    /// depend on each other.
-    fn try_versions(&mut self, group: Option<usize>) -> Result<()> {
-        let Some(plan) = self.offer.as_ref().map(|offer| Arc::clone(&offer.update.plan)) else {
-            return Ok(());
-        };
-        let mut versions = Vec::new();
-        for delivery in plan.services.iter().filter(|delivery| delivery.group == group) {
-            if let Some(version) = &delivery.version {
+    /// Installs the offered files of a service, and of those that are tried with it.
+    pub(super) fn apply(&mut self, id: ServiceId) -> Result<()> {
+        let offer = self.offer.as_ref().filter(|offer| offer.tried.get(&id) == Some(&None));
+        let plan = offer.map(|offer| Arc::clone(&offer.update.plan));
+        let plan = plan.ok_or_else(|| Error::other("another update has replaced this one"))?;
+        for own in plan.services.iter().filter(|delivery| delivery.id == id) {
+            for delivery in plan.tried_with(own) {
                 self.install(&delivery.directory, delivery.listing.as_ref())?;
-                versions.push(version);
             }
         }
-        self.trials += 1;
-        let memory = kodo_channel::memory::encode(&versions)?;
-        self.pid1.send_with(&FromFiles::TryVersions(self.trials), Some(memory.as_fd()))
-    }
-
-    fn fail(&mut self, service: &str, why: String) {
-        let summary = why.lines().next().unwrap_or_default();
-        self.log(Class::WARN, format!("service {service}: new files refused: {summary}"));
-        self.enter(service, Phase::Ended(Trial::Failed(why)));
-    }
-
-    /// Rolls the trials back if the operator has been silent for too long, and later withdraws the offer.
-    pub(super) fn watch_operator(&mut self) {
-        let Some(offer) = &mut self.offer else { return };
-        let idle = clock::boottime().saturating_sub(offer.asked_at);
-        if idle >= EXPIRED {
-            self.withdraw();
-        } else if idle >= ABANDONED && !offer.trials.is_empty() {
-            offer.trials.clear();
-            let plan = Arc::clone(&offer.update.plan);
-            self.log(
-                Class::WARN,
-                "`kodo apply` has been silent for a minute: its trial ends".into(),
-            );
-            self.roll_back(&plan.services);
-        }
-    }
-
-    /// Acts on PID 1's verdict on the trial `number`, unless the operator has abandoned that trial.
-    pub(super) fn follow(&mut self, number: u64, verdict: Verdict) -> Result<()> {
-        let delivery = self.offer.as_ref().and_then(|offer| {
-            let (service, _) = offer
-                .trials
-                .iter()
-                .find(|(_, phase)| matches!(phase, Phase::Watching(own) if *own == number))?;
-            offer.delivery(service)
-        });
-        let Some(delivery) = delivery else {
-            return self.pid1.send(&FromFiles::Installed(number, false));
-        };
-        let why = match verdict {
-            Verdict::Install => {
-                let installed = self.install(&delivery.directory, delivery.listing.as_ref());
-                self.pid1.send(&FromFiles::Installed(number, installed.is_ok()))?;
-                let Err(error) = installed else { return Ok(()) };
-                format!("the installation fails: {error}")
-            }
-            Verdict::NotRunning | Verdict::Healthy => {
-                let (checked, probed) = (delivery.check.is_some(), verdict == Verdict::Healthy);
-                self.enter(&delivery.service, Phase::Ended(Trial::Passed { checked, probed }));
-                return Ok(());
-            }
-            Verdict::Busy => {
-                // The operator asks again.
-                self.offer.iter_mut().for_each(|offer| _ = offer.trials.remove(&delivery.service));
-                return Ok(());
-            }
-            Verdict::Refused(why) => {
-                self.restore(&delivery.directory);
-                self.fail(&delivery.service, why);
-                return Ok(());
-            }
-            Verdict::Exited(exit) => format!("it {exit}"),
-            Verdict::CheckFailed(why) => format!("its health check failed: {why}"),
-            Verdict::Silent => "its health check gave no result".to_owned(),
-            Verdict::Unserved(route) => format!(
-                "no server of the route {route} takes clients: correct its address, start it first, or \
-                 give the route an `emergency` server"
-            ),
-            Verdict::SignalIgnored => {
-                "it ignores its `reload_signal`: name the signal that the program handles"
-                    .to_owned()
-            }
-        };
-        self.restore(&delivery.directory);
-        self.fail(&delivery.service, format!("with the new files {why}"));
         Ok(())
     }
 
-    /// Gives services the files and versions of the active update again.
-    pub(super) fn roll_back(&mut self, services: &[Delivery]) {
-        services.iter().for_each(|delivery| self.restore(&delivery.directory));
-        // This fails only if PID 1 is gone, which the next report notices.
-        let _ = self.pid1.send(&FromFiles::EndTrials);
+    pub(super) fn handle_passed(&mut self, number: u64, id: ServiceId, passed: Passed) {
+        if let Some(offer) = self.offer.as_mut().filter(|_| number == self.offers) {
+            offer.tried.entry(id).and_modify(|result| *result = Some(passed));
+            // What remains is removed before the next check.
+            let _ = site::discard(&self.host.work.join(STAGED));
+        }
+    }
+
+    /// Ends the trial of the offer `number`. Without a failure, the operator may begin it again.
+    pub(super) fn undo(&mut self, number: u64, failure: Option<String>) {
+        self.restore_all();
+        if let Some(summary) = failure.as_ref().and_then(|why| why.lines().next()) {
+            self.log(Class::WARN, format!("new files refused: {summary}"));
+        }
+        if let Some(offer) = self.offer.as_mut().filter(|_| number == self.offers) {
+            offer.tried.clear();
+            offer.failure = failure;
+            let _ = site::discard(&self.host.work.join(STAGED));
+        }
+    }
+
+    /// Drops the offer if its operator has been silent for long.
+    pub(super) fn expire_offer(&mut self) {
+        if self.offer.as_ref().is_some_and(|offer| clock::boottime() >= offer.asked_at + EXPIRED) {
+            self.withdraw();
+            self.collect_garbage();
+        }
+    }
+
+    /// Installs the files of the active update in all roots.
+    pub(super) fn restore_all(&mut self) {
+        for directory in Vec::from_iter(self.sites.keys().cloned()) {
+            self.restore(&directory);
+        }
     }
 
     /// Reinstalls the files of the active update in a root, and logs a change or a failure.
-    pub(super) fn restore(&mut self, directory: &str) {
+    fn restore(&mut self, directory: &str) {
         let service = directory.split('@').next().unwrap_or_default();
         match self.install(directory, None) {
             Ok(false) => {}
@@ -273,11 +205,12 @@ impl Helper {
         }
     }
 
-    /// Drops the offer.
+    /// Drops the offer, and ends its trial.
     pub(super) fn withdraw(&mut self) {
-        if let Some(offer) = self.offer.take() {
-            self.roll_back(&offer.update.plan.services);
-            self.collect_garbage();
+        if self.offer.take().is_some() {
+            self.restore_all();
+            // This fails only if PID 1 is gone, which the next report notices.
+            let _ = self.pid1.send(&FromFiles::Cancel);
         }
     }
 }

@@ -54,7 +54,8 @@ impl Helper {
         if self.applied.install == Install::Missing || plan.sealed.is_empty() {
             return;
         }
-        self.persistence.keep(self.host.devices.join(device), plan, active.to_store());
+        let files = [active.to_store(), active.spare_to_store(&self.store)];
+        self.persistence.keep(self.host.devices.join(device), plan, files);
         self.written = true;
         self.set_storage(Storage::Writing);
         self.disk_answered(0);

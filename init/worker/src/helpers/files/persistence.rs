@@ -18,7 +18,7 @@ use crate::helpers::state_partition::record::{self, Record};
 
 enum Job {
     Load,
-    Keep { number: u64, files: Vec<Range> },
+    Keep { number: u64, files: [Vec<Range>; 2] },
 }
 
 pub(super) struct Persistence {
@@ -71,9 +71,9 @@ impl Persistence {
         let _ = self.jobs.send((Job::Load, device, Arc::clone(plan)));
     }
 
-    /// Stores an update with these files. Answered by `Event::Writing` for each piece, and
+    /// Stores an update with the first files, and with the second if they fit. Answered by `Event::Writing` for each piece, and
     /// `Event::Kept`.
-    pub(super) fn keep(&self, device: PathBuf, plan: &Arc<Plan>, files: Vec<Range>) {
+    pub(super) fn keep(&self, device: PathBuf, plan: &Arc<Plan>, files: [Vec<Range>; 2]) {
         let _ =
             self.jobs.send((Job::Keep { number: self.cancel(), files }, device, Arc::clone(plan)));
     }
@@ -101,10 +101,13 @@ fn load(disk: &Disk, plan: &Plan, events: &SyncSender<Event>) -> Result<()> {
 fn keep(
     disk: &Disk,
     plan: &Plan,
-    files: Vec<Range>,
+    [files, spare]: [Vec<Range>; 2],
     read: impl Fn(&[Range]) -> Result<Vec<u8>>,
 ) -> Result<()> {
-    let (needed, capacity) = (pages(plan, &files), record::capacity(disk.size()?));
+    let capacity = record::capacity(disk.size()?);
+    let all = [&files[..], &spare].concat();
+    let files = if pages(plan, &all) <= capacity.into() { all } else { files };
+    let needed = pages(plan, &files);
     let fits = |pages: u64| u32::try_from(pages).ok().filter(|pages| *pages <= capacity);
     let pages = |sealed: &[u8]| record::pages(sealed.len() as u64);
 

@@ -1,11 +1,9 @@
 //! The plan that the reader makes for the files helper.
 
-use std::time::Duration;
-
 use kodo_engine::Key;
 use kodo_node::io::ServiceId;
 use kodo_processes::files::Version;
-use kodo_processes::svc::ServiceSetup;
+use kodo_processes::svc::CheckSetup;
 use kodo_sealed::files::{Entry, File, Listing};
 use serde::{Deserialize, Serialize};
 
@@ -14,6 +12,8 @@ use serde::{Deserialize, Serialize};
 pub(crate) struct Plan {
     /// Seals the content of the files.
     pub(crate) key: Key,
+    /// When the operator's command began, in milliseconds; 0 if that is unknown.
+    pub(crate) began_at: u64,
     /// The services that have something to install or to try.
     pub(crate) services: Vec<Delivery>,
     /// Whether the content travels and is stored apart from the update.
@@ -39,6 +39,9 @@ pub(crate) struct Delivery {
     pub(crate) previous: String,
     /// The index of its root; `None` if the service uses the root from the image.
     pub(crate) index: Option<Entry>,
+    /// The index and the files of its previous version, which are kept for a rollback while there is room.
+    pub(crate) spare_index: Option<Entry>,
+    pub(crate) spare_listing: Option<Listing>,
     /// The new version to try. Set if the service's root, start settings or health check change,
     /// unless it is a proxy or its whole group restarts.
     pub(crate) version: Option<Version>,
@@ -48,9 +51,8 @@ pub(crate) struct Delivery {
     pub(crate) image_at: String,
     /// `None` if the service keeps the files that it has.
     pub(crate) listing: Option<Listing>,
-    /// The check command, as a service.
-    pub(crate) check: Option<ServiceSetup>,
-    /// The longest time between two results of its health check. `None` if the running service
-    /// cannot try the files, because the update also changes how it is started or checked.
-    pub(crate) probe_period: Option<Duration>,
+    pub(crate) check: Option<CheckSetup>,
+    /// Whether the running service can try new files: it has a health check, and the update changes
+    /// neither that nor how it is started.
+    pub(crate) can_reload: bool,
 }

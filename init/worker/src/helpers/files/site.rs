@@ -118,6 +118,10 @@ impl Site {
 
     /// Installs files that the store has. Returns whether anything changed.
     pub(super) fn install(&mut self, listing: &Listing, store: &Store) -> Result<bool> {
+        let wanted = listing.entries.iter().map(|entry| (entry.path.clone(), entry.id));
+        if self.installed == wanted.collect() {
+            return Ok(false);
+        }
         let mut changing = self.clone();
         changing.installed.values_mut().for_each(|id| *id = UNCERTAIN);
         changing

@@ -8,7 +8,8 @@ use std::fs;
 use kodo_channel::memory::share;
 use kodo_config::files::File as Content;
 use kodo_node::io::{ServiceId, Token};
-use kodo_processes::files::Verdict;
+use kodo_processes::files::{Candidate, Passed};
+use kodo_processes::svc::{CheckSetup, ServiceSetup};
 use kodo_sealed::transfer::{Range, Trial};
 use kodo_sys::seqpacket;
 
@@ -71,12 +72,19 @@ fn plan(key: u8, site: &[Content]) -> Plan {
         image_at: "srv".into(),
         at: "srv".into(),
         listing: Some(Listing::of(site)),
-        check: setup.duties.service(WEB).cloned(),
-        probe_period: Some(Duration::from_secs(60)),
+        check: setup
+            .duties
+            .service(WEB)
+            .cloned()
+            .map(|setup| CheckSetup { setup, is_partial: false }),
+        can_reload: true,
+        spare_index: None,
+        spare_listing: None,
     };
     let (sealed, sealed_without_files) = (vec![key; 100], b"without files".to_vec());
     Plan {
         key: Key([key; 32]),
+        began_at: key.into(),
         services: vec![web],
         listed: true,
         inline: Vec::new(),
@@ -101,7 +109,6 @@ fn start(
         devices: devices.to_owned(),
         open,
         disk_timeout,
-        check,
     };
     let (ours, theirs) = seqpacket::pair().unwrap();
     std::thread::spawn(move || serve(Link::new(theirs), host));
@@ -114,6 +121,8 @@ struct Node {
     helper: Link,
     report: Report,
     reloads: usize,
+    /// The number of the offer on trial.
+    offer: u64,
 }
 
 impl Node {
@@ -135,7 +144,7 @@ impl Node {
             .iter()
             .for_each(|file| write(&format!("roots/web/srv/{}", file.path), &file.content));
         let helper = start(directory.path(), devices, open, disk_timeout);
-        Node { directory, helper, report: Report::default(), reloads: 0 }
+        Node { directory, helper, report: Report::default(), reloads: 0, offer: 0 }
     }
 
     fn file(&self, path: &str) -> Option<Vec<u8>> {
@@ -159,22 +168,32 @@ impl Node {
         let mut ready = kodo_sys::poll::Ready::new();
         poller.wait(&mut ready, Some(Duration::from_secs(120))).unwrap();
         assert!(ready.iter().next().is_some(), "no message after {:?}", self.report);
-        match self.helper.receive().unwrap().unwrap().0 {
+        let (message, memory) = self.helper.receive().unwrap().unwrap();
+        match message {
             FromFiles::Done(_, result) => return Some(result),
             FromFiles::Reload(_) => self.reloads += 1,
             FromFiles::Report(report) => self.report = report,
-            FromFiles::Try(_, number, _) => {
-                self.helper.send(&ToFiles::Verdict(number, Verdict::Install)).unwrap();
+            FromFiles::Try => {
+                let candidate: Candidate = kodo_channel::memory::decode(memory.unwrap()).unwrap();
+                self.offer = candidate.offer;
+                let next = match check(candidate.check.unwrap().setup) {
+                    Ok(()) => ToFiles::Apply(Token(2), WEB),
+                    Err(why) => ToFiles::Undo(Token(3), self.offer, Some(why)),
+                };
+                self.helper.send(&next).unwrap();
             }
-            FromFiles::Installed(number, true) => {
-                let fails = self.file("html/index.html").is_some_and(|page| page == b"500");
-                let verdict = if fails { Verdict::Silent } else { Verdict::Healthy };
-                self.helper.send(&ToFiles::Verdict(number, verdict)).unwrap();
+            FromFiles::Applied(Token(2), Ok(())) => {
+                let passed = Passed { checked: true, probed: true, notes: Vec::new() };
+                let next = match self.file("html/index.html").is_some_and(|page| page == b"500") {
+                    true => ToFiles::Undo(Token(3), self.offer, Some("unhealthy".into())),
+                    false => ToFiles::Passed(self.offer, WEB, passed),
+                };
+                self.helper.send(&next).unwrap();
             }
             FromFiles::Log(..)
-            | FromFiles::TryVersions(_)
-            | FromFiles::EndTrials
-            | FromFiles::Installed(_, false) => {}
+            | FromFiles::Reminder
+            | FromFiles::Cancel
+            | FromFiles::Applied(..) => {}
         }
         None
     }
@@ -263,10 +282,7 @@ fn failed_health_check_restores_the_previous_files_and_those_of_the_recipe() {
     let mut node = Node::boot(Path::new(""));
     let site = files(&[("web.conf", b"listen"), ("html/index.html", b"500"), ("new", b"")]);
     let (plan, _) = node.upload(1, &site);
-    assert_eq!(
-        node.trial(&plan),
-        Trial::Failed("with the new files its health check gave no result".into())
-    );
+    assert_eq!(node.trial(&plan), Trial::Failed("unhealthy".into()));
     assert_eq!(node.reloads, 2);
     assert!(image().iter().all(|file| node.file(&file.path).as_ref() == Some(&file.content)));
     assert_eq!(
@@ -276,14 +292,43 @@ fn failed_health_check_restores_the_previous_files_and_those_of_the_recipe() {
 }
 
 #[test]
-fn verdict_on_an_earlier_trial_installs_nothing() {
+fn tasks_of_an_earlier_trial_do_not_concern_a_later_one() {
     let mut node = Node::boot(Path::new(""));
     let (first, _) = node.upload(1, &changed(&[("html/index.html", b"second")]));
     node.trial(&first);
     let (second, _) = node.upload(2, &changed(&[("html/index.html", b"third")]));
-    node.helper.send(&ToFiles::Verdict(1, Verdict::Install)).unwrap();
+    node.helper.send(&ToFiles::Undo(Token(3), 1, Some("late".into()))).unwrap();
+    node.helper.send(&ToFiles::Apply(Token(2), WEB)).unwrap();
     node.ask(&second, &Message::Ask).unwrap();
     assert_eq!(node.file("html/index.html").unwrap(), b"first");
+    assert_eq!(node.trial(&second), Trial::Passed { checked: true, probed: true });
+}
+
+#[test]
+fn offer_of_an_older_command_does_not_replace_that_of_a_newer_one() {
+    let mut node = Node::boot(Path::new(""));
+    let (newer, _) = node.upload(2, &changed(&[("html/index.html", b"third")]));
+    let refusal = node.offer(plan(1, &image()), &BTreeMap::new()).unwrap_err();
+    assert!(refusal.contains("another `kodo apply`") && node.ask(&newer, &Message::Ask).is_ok());
+}
+
+#[test]
+fn previous_files_survive_a_power_loss_if_they_fit() {
+    for (megabytes, is_kept) in [(6, true), (1, false)] {
+        let devices = tempfile::tempdir().unwrap();
+        let Some(_disk) = partition(&devices.path().join("state"), megabytes) else { return };
+        let [old, new] = [1, 2].map(|byte| changed(&[("picture", &vec![byte; 200 << 10])]));
+        let mut node = Node::boot(devices.path());
+        let (first, _) = node.upload(1, &old);
+        node.activate(&first, None);
+        let (mut second, _) = node.upload(2, &new);
+        second.services[0].spare_listing = Some(Listing::of(&old));
+        node.activate(&second, None);
+        assert_eq!(node.stored(), Storage::Stored);
+        let mut node = Node::boot(devices.path());
+        node.activate(&second, Some("state"));
+        assert_eq!(node.upload(3, &old).1 == 0, is_kept);
+    }
 }
 
 #[test]

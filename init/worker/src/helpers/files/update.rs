@@ -17,6 +17,8 @@ use super::{Host, root};
 pub(super) struct Update {
     pub(super) plan: Arc<Plan>,
     pub(super) wanted: Wanted,
+    /// The content of the previous versions. Nothing waits for it.
+    pub(super) spare: Wanted,
     /// The ids of content that the image has, and that therefore need not be stored on disk.
     in_image: HashSet<Id>,
     /// The indexes that have not been read, each with its service.
@@ -32,15 +34,35 @@ impl Update {
             services().flat_map(|service| &service.listing).flat_map(|listing| &listing.entries);
         let entries = files.chain(services().flat_map(|service| &service.index));
         let wanted = entries.map(|entry| (entry.id, entry.clone())).collect();
+        let files =
+            services().flat_map(|own| &own.spare_listing).flat_map(|listing| &listing.entries);
+        let entries = files.chain(services().flat_map(|service| &service.spare_index));
+        let spare = entries.map(|entry| (entry.id, entry.clone())).collect();
         let unread = services()
-            .filter_map(|own| Some((own.index.as_ref()?.id, own.service.clone())))
+            .flat_map(|own| {
+                own.index
+                    .iter()
+                    .chain(&own.spare_index)
+                    .map(|index| (index.id, own.service.clone()))
+            })
             .collect();
-        Update { plan: Arc::new(plan), wanted, in_image, unread, has_grown: true }
+        Update { plan: Arc::new(plan), wanted, spare, in_image, unread, has_grown: true }
     }
 
     /// Whether all indexes have been read, so that `wanted` lists every file of the update.
     pub(super) fn is_known(&self) -> bool {
-        self.unread.is_empty()
+        self.unread.iter().all(|(index, _)| !self.wanted.contains_key(index))
+    }
+
+    /// The file with this id, in this update or among the previous versions.
+    pub(super) fn entry(&self, id: &Id) -> Option<&Entry> {
+        self.wanted.get(id).or(self.spare.get(id))
+    }
+
+    /// Gives the previous versions up. Returns whether there were any.
+    pub(super) fn drop_spare(&mut self) -> bool {
+        self.unread.retain(|(index, _)| self.wanted.contains_key(index));
+        !std::mem::take(&mut self.spare).is_empty()
     }
 
     /// Builds the request for the next piece of content that the store lacks.
@@ -56,7 +78,7 @@ impl Update {
         extents: &[Extent],
     ) -> Result<()> {
         for Extent { id, offset, bytes } in extents {
-            if let Some(entry) = self.wanted.get(id) {
+            if let Some(entry) = self.entry(id) {
                 store.put(entry, *offset, bytes)?;
                 self.read_indexes(host, store)?;
             }
@@ -70,14 +92,16 @@ impl Update {
         while let Some(at) = self.unread.iter().position(|(id, _)| store.has(id)) {
             let (index, service) = self.unread.swap_remove(at);
             self.has_grown = true;
+            let is_wanted = self.wanted.contains_key(&index);
+            let files = if is_wanted { &mut self.wanted } else { &mut self.spare };
             for Item { path, kind, .. } in root::read_index(&store.path(&index))? {
                 if let ItemKind::File(id, size) = kind {
-                    self.wanted.insert(id, Entry { path, mode: CONTENT, size, id });
+                    files.insert(id, Entry { path, mode: CONTENT, size, id });
                 }
             }
             for item in root::read_index(&host.indexes.join(index_name(&service)))? {
                 if let ItemKind::File(id, _) = item.kind
-                    && self.wanted.contains_key(&id)
+                    && files.contains_key(&id)
                 {
                     self.in_image.insert(id);
                     let path = host.roots.join(&service).join(item.path);
@@ -95,13 +119,21 @@ impl Update {
     /// Lists the content to write to the state partition, indexes first. The list is empty for an
     /// inline update, which already contains its files.
     pub(super) fn to_store(&self) -> Vec<Range> {
-        let files = self
-            .wanted
-            .values()
-            .filter(|file| self.plan.listed && !self.in_image.contains(&file.id));
+        self.ranges(self.wanted.values())
+    }
+
+    /// The same for the content of the previous versions that the `store` has.
+    pub(super) fn spare_to_store(&self, store: &Store) -> Vec<Range> {
+        let is_extra = |file: &&Entry| !self.wanted.contains_key(&file.id) && store.has(&file.id);
+        self.ranges(self.spare.values().filter(is_extra))
+    }
+
+    fn ranges<'a>(&self, files: impl Iterator<Item = &'a Entry>) -> Vec<Range> {
+        let files = files.filter(|file| self.plan.listed && !self.in_image.contains(&file.id));
         let mut ranges =
             Vec::from_iter(files.map(|file| Range { id: file.id, offset: 0, length: file.size }));
-        let indexes = self.plan.services.iter().flat_map(|service| &service.index);
+        let indexes =
+            self.plan.services.iter().flat_map(|own| own.index.iter().chain(&own.spare_index));
         ranges.sort_by_key(|range| indexes.clone().all(|index| index.id != range.id));
         ranges
     }

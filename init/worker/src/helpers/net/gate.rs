@@ -7,7 +7,7 @@
 use kodo_channel::Link;
 use kodo_node::io::Port;
 use kodo_processes::net::{FromNet, PortSetup};
-use kodo_sys::gate::{Addresses, Attached, Gate};
+use kodo_sys::gate::{Addresses, Attached, Deferral, Deferred, Gate};
 use kodo_sys::{Result, errno};
 
 use super::ENODEV;
@@ -21,6 +21,7 @@ pub(super) struct Gates {
     tried: bool,
     gate: Option<Gate>,
     attached: Vec<(Port, Attached)>,
+    deferral: Option<Deferral>,
 }
 
 impl Gates {
@@ -65,6 +66,16 @@ impl Gates {
             Err(error) => Err(error),
         };
         self.report(result, pid1)
+    }
+
+    /// Lets new clients of these ports wait, and no others. After an error, none waits.
+    pub(super) fn defer(&mut self, ports: &[Deferred], nics: &[u32]) -> Result<()> {
+        // The previous programs stay until the new ones are attached.
+        let _previous = self.deferral.take();
+        if let Some(gate) = self.gate.as_ref().filter(|_| !ports.is_empty()) {
+            self.deferral = Some(gate.defer(ports, nics)?);
+        }
+        Ok(())
     }
 
     /// If a step failed, there is no gate any more, and PID 1 is told why.

@@ -117,7 +117,7 @@ impl Helper {
     /// applies the drains. Returns the time until the next poll, or `None` if there is nothing to
     /// poll yet.
     fn follow_servers(&mut self) -> Option<Duration> {
-        let marks = &self.situation.as_ref()?.marks;
+        let situation = self.situation.as_ref()?;
         let follow = |instance: &Instance| {
             let (master, local) = (
                 Master::of(&instance.service),
@@ -134,7 +134,7 @@ impl Helper {
                     previous.into_iter().for_each(|previous| previous.certainly = 0);
                 }
             }
-            servers::follow(master.as_ref(), &directory(instance), instance, marks)
+            servers::follow(master.as_ref(), &directory(instance), instance, situation)
         };
         self.instances.iter().filter(|instance| !instance.servers.is_empty()).map(follow).min()
     }

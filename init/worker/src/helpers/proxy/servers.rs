@@ -14,7 +14,7 @@ use std::time::Duration;
 
 use kodo_node::io::Unserved;
 use kodo_probe::haproxy::{ANSWER, Row, SERVERS, Servers, old_workers};
-use kodo_processes::proxy::Instance;
+use kodo_processes::proxy::{Instance, Situation};
 use kodo_settings::balancer::Endpoint;
 use kodo_settings::haproxy::{CONTROL, NO_STATES, SERVER_STATES};
 use kodo_sys::Result;
@@ -35,6 +35,10 @@ const UNCHECKED: &str = "1";
 /// The column of the administrative state, and its bit for a drain.
 const ADMINISTRATIVE: usize = 6;
 const MAINTENANCE: u8 = 1;
+/// The column of the health check's state, and its bits for a check that exists and one that runs.
+const CHECK_STATE: usize = 13;
+const CONFIGURED: u8 = 2;
+const ENABLED: u8 = 4;
 
 /// The path of a master's command socket.
 pub(super) struct Master(PathBuf);
@@ -106,14 +110,15 @@ impl Master {
         Ok(routes.into_values().fold(Unserved::default(), Unserved::and))
     }
 
-    /// Drains or resumes each server of the newest worker, as `marks` demands. Returns the content
-    /// of the state file for the next worker, which has the servers that are checked and not
-    /// drained.
-    fn apply_drains(&self, instance: &Instance, marks: &[u32]) -> Result<String> {
+    /// Drains or resumes each server of the newest worker, as the marks demand, and suspends the health
+    /// check of a route's only server while its clients wait for its restart. Returns the content of the state file for
+    /// the next worker, which has the servers that are checked and not drained.
+    fn apply_drains(&self, instance: &Instance, situation: &Situation) -> Result<String> {
+        let Situation { marks, deferred, .. } = situation;
         let answer = self.ask(&format!("{NEWEST} show servers state"))?;
         let lines = answer.strip_prefix(NO_STATES).ok_or(std::io::ErrorKind::InvalidData)?.lines();
         let mut states = NO_STATES.to_owned();
-        for line in lines.filter(|line| !line.starts_with('#')) {
+        for line in lines.clone().filter(|line| !line.starts_with('#')) {
             let mut columns = Vec::from_iter(line.split(' ').take(SAVED));
             let [_, route, _, name, _, _, administrative, ..] = columns[..] else { continue };
             let is_drained = administrative.parse::<u8>().is_ok_and(|bits| bits & MAINTENANCE != 0);
@@ -123,6 +128,15 @@ impl Master {
             };
             let is_wanted =
                 endpoint(name).filter(is_regular).is_some_and(|server| server.is_drained(marks));
+            let is_of_route = |line: &&str| line.split(' ').nth(1) == Some(route);
+            let restarts = address(name).is_some_and(|server| {
+                server.ip().is_loopback() && deferred.contains(&server.port())
+            }) && lines.clone().filter(is_of_route).count() == 1;
+            let check = columns.get(CHECK_STATE).and_then(|bits| bits.parse().ok()).unwrap_or(0_u8);
+            if check & CONFIGURED != 0 && (check & ENABLED != 0) == restarts {
+                let verb = if restarts { "disable" } else { "enable" };
+                self.ask(&format!("{NEWEST} {verb} health {route}/{name}"))?;
+            }
             if is_wanted != is_drained {
                 let state = if is_wanted { "maint" } else { "ready" };
                 self.ask(&format!("{NEWEST} set server {route}/{name} state {state}"))?;
@@ -202,9 +216,13 @@ fn is_out(server: Row<'_>) -> bool {
 }
 
 /// Parses the name of a server in HAProxy. The inverse of [`kodo_config::haproxy::server_name`].
-fn endpoint(name: &str) -> Option<Endpoint> {
+fn address(name: &str) -> Option<SocketAddr> {
     let (address, port) = name.rsplit_once(':')?;
-    Some(SocketAddr::new(address.parse().ok()?, port.parse().ok()?).into())
+    Some(SocketAddr::new(address.parse().ok()?, port.parse().ok()?))
+}
+
+fn endpoint(name: &str) -> Option<Endpoint> {
+    address(name).map(Endpoint::from)
 }
 
 /// Polls one HAProxy: applies the drains, saves the servers' states in `directory`, and ends the
@@ -214,11 +232,11 @@ pub(super) fn follow(
     master: Option<&Master>,
     directory: &Path,
     instance: &Instance,
-    marks: &[u32],
+    situation: &Situation,
 ) -> Duration {
     // A master that reloads does not answer. The file then stays, because the new worker reads it.
     let states =
-        master.map_or(Ok(NO_STATES.to_owned()), |master| master.apply_drains(instance, marks));
+        master.map_or(Ok(NO_STATES.to_owned()), |master| master.apply_drains(instance, situation));
     let path = directory.join(SERVER_STATES);
     if let Ok(states) = states
         && fs::read_to_string(&path).ok().as_ref() != Some(&states)

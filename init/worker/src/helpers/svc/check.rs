@@ -1,60 +1,117 @@
-//! Runs a service's check command, such as `nginx -t`, confined like the service itself.
-//!
-//! Runs in the files helper, because it waits for the command.
+//! Runs a service's check command, such as `nginx -t`, on the root of an update. It is a run like a
+//! job, so it has the service's volume, and is killed when the service leaves this node.
 
+use std::collections::VecDeque;
+use std::os::fd::AsFd as _;
 use std::time::Duration;
 
-use kodo_engine::surface::Reason;
-use kodo_node::io::Token;
-use kodo_processes::svc::ServiceSetup;
-use kodo_sys::poll::{Interest, Poller, Ready};
-use kodo_sys::process::{self, Ended};
-use kodo_sys::{Result, clock};
+use kodo_node::Presence;
+use kodo_node::io::{Exit, ServiceId, Token};
+use kodo_node::trial::Check;
+use kodo_processes::svc::{CheckSetup, FromSvc};
+use kodo_sys::{Result, process};
 
-use super::cgroup::Tree;
-use super::service::Service;
+use super::Helper;
+use super::output::Output;
+use super::runs::Owner;
+use super::service::{add_temporary_directory, descriptors};
 
-/// Time after which a check has failed. Reading a configuration takes a fraction of a second.
-const PATIENCE: Duration = Duration::from_secs(30);
+/// Time after which a check has failed. It is shorter than the node's own limit.
+const TIMEOUT: Duration = Duration::from_secs(50);
 /// The last lines of the output that are reported.
 const LINES: usize = 8;
+/// A line that begins with this is shown although the check has passed.
+const NOTE: &str = "note: ";
 
-/// Runs the program of `setup` to its end. The error describes the failure, with the output.
-pub(crate) fn run(setup: ServiceSetup) -> std::result::Result<(), String> {
-    let command = setup.arguments.join(" ");
-    let mut output = Vec::new();
-    let how = match wait(setup, &mut output) {
-        Ok(Some(Ended::Code(0))) => return Ok(()),
-        Ok(Some(Ended::Code(code))) => format!("exited with status {code}"),
-        Ok(Some(Ended::Signal(signal))) => format!("was killed by signal {signal}"),
-        Ok(None) => format!("did not exit within {} s", PATIENCE.as_secs()),
-        Err(error) => format!("could not be run: {error}"),
-    };
-    let last = &output[output.len().saturating_sub(LINES)..];
-    Err(last.iter().fold(format!("`{command}` {how}"), |text, line| text + "\n    " + line))
+/// A check command that runs.
+pub(super) struct Checking {
+    token: Token,
+    command: String,
+    is_partial: bool,
+    /// The mount point of a volume that is not mounted on this node.
+    absent_volume: Option<String>,
+    pub(super) has_volume: bool,
+    pub(super) output: Output,
+    last: VecDeque<String>,
 }
 
-/// Returns how the program ended, or `None` if it had to be killed.
-fn wait(setup: ServiceSetup, output: &mut Vec<String>) -> Result<Option<Ended>> {
-    // A cgroup of its own: stopping the service must not kill the check, or wait for it.
-    let name = setup.name.clone();
-    let setup = ServiceSetup { name: format!("{name}.check"), ..setup };
-    let mut check = Service::new(setup, &Tree::standard())?;
-    check.setup.name = name;
-    check.spawn(Token(0), Reason::Start)?;
-    let poller = Poller::new()?;
-    for source in check.main.iter().map(|main| &main.pidfd).chain(&check.output.pipe) {
-        poller.add(source, 0, Interest::Read)?;
+impl Checking {
+    pub(super) fn keep(&mut self, lines: Vec<String>) {
+        self.last.extend(lines);
+        self.last.drain(..self.last.len().saturating_sub(LINES));
     }
-    let deadline = clock::boottime() + PATIENCE;
-    let mut ended = None;
-    while ended.is_none() && clock::boottime() < deadline {
-        poller.wait(&mut Ready::new(), Some(deadline.saturating_sub(clock::boottime())))?;
-        ended = process::reap_any().filter(|(pid, _)| check.is_main(*pid)).map(|(_, how)| how);
-        output.extend(check.output.read(clock::boottime()).0);
+
+    /// The answer for PID 1.
+    pub(super) fn report(self, result: &std::result::Result<Exit, String>) -> FromSvc {
+        let how = match result {
+            Ok(Exit::Code(0)) => {
+                let notes = self.last.iter().filter_map(|line| line.strip_prefix(NOTE));
+                return FromSvc::Checked(
+                    self.token,
+                    Check::Passed,
+                    notes.map(Into::into).collect(),
+                );
+            }
+            Ok(exit) => exit.to_string(),
+            Err(why) => why.clone(),
+        };
+        let mentions = |mount: &String| self.last.iter().any(|line| line.contains(mount));
+        let is_doubtful = self.is_partial || self.absent_volume.iter().any(mentions);
+        let lines = [format!("`{}` {how}", self.command)].into_iter().chain(self.last).collect();
+        FromSvc::Checked(
+            self.token,
+            if is_doubtful { Check::Doubtful } else { Check::Failed },
+            lines,
+        )
     }
-    if let Some(main) = check.main.take() {
-        main.end();
+}
+
+/// A command, without the arguments after the first few.
+fn shortened(words: &[String]) -> String {
+    const SHOWN: usize = 8;
+    let rest = if words.len() > SHOWN { " ..." } else { "" };
+    words[..words.len().min(SHOWN)].join(" ") + rest
+}
+
+impl Helper {
+    pub(super) fn start_check(
+        &mut self,
+        token: Token,
+        id: ServiceId,
+        CheckSetup { mut setup, is_partial }: CheckSetup,
+    ) -> Result<()> {
+        self.runs.cancel_checks();
+        let Some((root, service)) = setup.root.as_mut().zip(self.services.get(usize::from(id.0)))
+        else {
+            return self.pid1.send(&FromSvc::Checked(token, Check::Absent, Vec::new()));
+        };
+        add_temporary_directory(root);
+        let absent = root.volume.take_if(|_| service.presence == Presence::Absent);
+        let absent_volume = absent.map(|(_, mount)| mount);
+        root.writable.extend(absent_volume.clone());
+        let has_volume = root.volume.is_some();
+        let mut checking = Checking {
+            token,
+            command: shortened(&setup.arguments),
+            is_partial,
+            absent_volume,
+            has_volume,
+            output: Output::default(),
+            last: VecDeque::new(),
+        };
+        let started = process::pipe(setup.identity.user).and_then(|(reader, writer)| {
+            let (variables, given) =
+                (["KODO_EVENT=START".to_owned()], descriptors(writer.as_fd(), None));
+            let child = self.spawn_run(id, &setup, &setup.arguments, &variables, &given)?;
+            checking.output = self.read_run(reader)?;
+            Ok(child)
+        });
+        match started {
+            Ok(child) => self.runs.add(id, Owner::Check(checking), child, TIMEOUT),
+            Err(error) => {
+                self.pid1.send(&checking.report(&Err(format!("could not be run: {error}"))))?;
+            }
+        }
+        Ok(())
     }
-    Ok(ended)
 }

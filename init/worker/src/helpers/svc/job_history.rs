@@ -43,6 +43,7 @@ mod tests {
         let mut job = Job {
             name: String::new(),
             schedule: "0 2 * * *".into(),
+            time_zone: None,
             command: Vec::new(),
             timeout: Duration::ZERO,
             max_age: Some(Duration::from_secs(30 * HOUR)),

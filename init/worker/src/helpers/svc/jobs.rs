@@ -3,7 +3,8 @@
 //! Nodes do not coordinate jobs. A node runs a job only if it has had the service for at least
 //! [`SKEW`] at the scheduled time, so the previous node cannot have run the same job.
 //!
-//! Each job has a record of its results, which the group's volume keeps. By that record, a job with a
+//! Each job has a record of its results, which the group's volume keeps. Without a volume, the nodes only
+//! remember that it has failed. By that record, a job with a
 //! `max_age` also runs when it has missed its time or has failed.
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -18,7 +19,7 @@ use kodo_node::Presence;
 use kodo_node::fact::Class;
 use kodo_node::io::ServiceId;
 use kodo_processes::admin::FromNode;
-use kodo_processes::svc::{FromSvc, JobRecord, JobRecords, ServiceSetup};
+use kodo_processes::svc::{FromSvc, JobRecord, JobRecords, ServiceSetup, failure_mark};
 use kodo_settings::time::Show;
 use kodo_sys::{Result, clock, time_of_day};
 
@@ -41,6 +42,8 @@ pub(super) struct Jobs {
     arrivals: BTreeMap<u8, Duration>,
     /// The first minute whose jobs have not been due yet.
     next_minute: u64,
+    /// The marks of the cluster.
+    pub(super) marks: Vec<u32>,
     /// The list that the admin process has.
     pub(super) published: Option<Vec<kodo_api::Job>>,
 }
@@ -63,6 +66,8 @@ struct State {
     record: Option<JobRecord>,
     /// The Unix time from which the job is made up, by that record.
     missed_at: Option<u64>,
+    /// The Unix times from which its next run was computed, and of that run.
+    next: Option<Range<u64>>,
     /// The failures in a row on this node, and the time since boot at which their pause ends.
     failures: u32,
     retry_at: Duration,
@@ -78,10 +83,17 @@ impl Scheduled {
         self.state.record = record;
     }
 
-    /// Sets the record. Returns the request to store it, if the job's group has a volume.
-    fn change_record(&mut self, record: JobRecord) -> Option<FromSvc> {
+    /// Sets the record. Returns the request to store it.
+    fn change_record(&mut self, record: JobRecord) -> FromSvc {
         self.set_record(Some(record.clone()));
-        Some(FromSvc::Job { volume: self.volume.clone()?, title: self.title.clone(), record })
+        FromSvc::Job { volume: self.volume.clone(), title: self.title.clone(), record }
+    }
+
+    /// When it is next due.
+    fn next_at(&mut self, time: u64) -> Option<u64> {
+        let known = self.state.next.take().filter(|next| next.contains(&time));
+        self.state.next = known.or_else(|| Some(time..self.schedule.next_after(time)?));
+        self.state.next.as_ref().map(|next| next.end)
     }
 
     fn last_success(&self) -> Option<u64> {
@@ -168,10 +180,11 @@ impl Helper {
                     title,
                     volume: volume.map(|(name, _)| name.clone()),
                     job: job.clone(),
-                    schedule: Schedule::parse(&job.schedule).map_err(std::io::Error::other)?,
+                    schedule: schedule(job).map_err(std::io::Error::other)?,
                     // The new file may have removed the cause of a failure.
                     state: State {
                         retry_at: Duration::ZERO,
+                        next: None,
                         ..known.map(|entry| entry.state).unwrap_or_default()
                     },
                 };
@@ -239,16 +252,18 @@ impl Helper {
     }
 
     /// Records when a successful run of the selected jobs of `service` began, or why a run has
-    /// failed. If the service has left this node, a failure is only logged: the node has killed the run.
+    /// failed. A run that the node has killed is only logged if the service has left, or if it is made up.
     pub(super) fn record_job(
         &mut self,
         service: ServiceId,
         is_selected: impl Fn(&Job) -> bool,
         result: &std::result::Result<u64, String>,
     ) -> Result<()> {
-        let is_here = self.jobs.arrivals.contains_key(&service.0);
+        let presence = self.services.get(usize::from(service.0)).map(|own| own.presence);
         let all = self.jobs.all.iter_mut();
         for entry in all.filter(|entry| entry.service == service && is_selected(&entry.job)) {
+            let counts = presence >= Some(Presence::Down)
+                || (presence == Some(Presence::Paused) && entry.job.max_age.is_none());
             let mut record = entry.state.record.clone().unwrap_or_else(new_record);
             record.failure = result.clone().err();
             match result {
@@ -257,7 +272,7 @@ impl Helper {
                     entry.state.failures = 0;
                     entry.state.retry_at = Duration::ZERO;
                 }
-                Err(cause) if !is_here => {
+                Err(cause) if !counts => {
                     let text = format!("job {}: {cause}", entry.title);
                     self.pid1.send(&FromSvc::Log(Class::WARN, text))?;
                     continue;
@@ -269,7 +284,7 @@ impl Helper {
                     entry.state.failures += 1;
                 }
             }
-            entry.change_record(record).iter().try_for_each(|store| self.pid1.send(store))?;
+            self.pid1.send(&entry.change_record(record))?;
         }
         Ok(())
     }
@@ -283,8 +298,19 @@ impl Helper {
             let is_here = self.jobs.arrivals.contains_key(&entry.service.0);
             let record = entry.state.record.as_ref();
             let is_new = record.is_none_or(|record| job_history::is_in_future(record, time));
-            if is_here && is_new && entry.job.max_age.is_some() {
-                entry.change_record(new_record()).iter().try_for_each(|it| self.pid1.send(it))?;
+            let has_result =
+                |record: &JobRecord| record.succeeded_at.is_some() || record.failure.is_some();
+            let has_failed = !record.is_some_and(has_result)
+                && entry.volume.is_none()
+                && self.jobs.marks.contains(&failure_mark(&entry.title));
+            if is_here && has_failed {
+                let failure =
+                    Some("its last run has failed: `kodo log` may have the reason".into());
+                entry.set_record(Some(JobRecord { failure, ..new_record() }));
+            } else if is_here && is_new && entry.job.max_age.is_some() {
+                // That is no result, so it must not clear a mark.
+                let store = entry.change_record(new_record());
+                entry.volume.iter().try_for_each(|_| self.pid1.send(&store))?;
             }
             entry.news(is_here, time).iter().try_for_each(|fault| self.pid1.send(fault))?;
             let service = self.services.get(usize::from(entry.service.0)).filter(|_| is_here);
@@ -293,6 +319,9 @@ impl Helper {
                 name: entry.job.name.clone(),
                 last_success: entry.last_success(),
                 max_age: entry.job.max_age.map(|age| age.as_secs()),
+                failure: entry.state.reported_failure.clone(),
+                next: entry.next_at(time),
+                is_running: self.runs.has_job(entry.service, &entry.job.name),
             }));
         }
         if self.jobs.published.as_deref().unwrap_or_default() != list
@@ -304,6 +333,11 @@ impl Helper {
         }
         Ok(())
     }
+}
+
+fn schedule(job: &Job) -> std::result::Result<Schedule, String> {
+    let schedule = Schedule::parse(&job.schedule)?;
+    job.time_zone.iter().try_fold(schedule, |schedule, zone| schedule.in_zone(&zone.rule))
 }
 
 fn new_record() -> JobRecord {
@@ -321,6 +355,7 @@ mod tests {
         let job = Job {
             name: String::new(),
             schedule: String::new(),
+            time_zone: None,
             command: Vec::new(),
             timeout: SKEW,
             max_age: None,

@@ -9,7 +9,7 @@
 mod agent_channel;
 mod certificates;
 mod cgroup;
-pub(crate) mod check;
+mod check;
 mod child;
 mod evidence;
 mod examiner;
@@ -182,11 +182,19 @@ impl Helper {
                 self.jobs.load(&volume, kodo_channel::memory::decode(memory)?);
                 Ok(())
             }
+            ToSvc::Marks(marks) => {
+                self.jobs.marks = marks;
+                Ok(())
+            }
+            ToSvc::Check(token, id) => {
+                let memory = descriptor.ok_or(std::io::ErrorKind::InvalidInput)?;
+                self.start_check(token, id, kodo_channel::memory::decode(memory)?)
+            }
             ToSvc::Explain(id, why) => self.explain(usize::from(id.0), why),
-            ToSvc::Quote(id, trial, why) => {
+            ToSvc::Quote(token, id, why) => {
                 let service = self.services.get(usize::from(id.0));
                 self.pid1.send(&FromSvc::Quoted(
-                    trial,
+                    token,
                     service.map(|service| service.output.explain(&why)).unwrap_or(why),
                 ))
             }

@@ -1,4 +1,4 @@
-//! Commands that run once in a service's root: those of operators, and scheduled jobs.
+//! Commands that run once in a service's root: those of operators, scheduled jobs and check commands.
 //!
 //! The runs of a service share a cgroup that is separate from the service's, but has the same
 //! limits. So they do not count as the service's load, and the service survives if they run out of
@@ -14,12 +14,13 @@ use kodo_node::Presence;
 use kodo_node::fact::{Class, EventKind, Level};
 use kodo_node::io::{Exit, ServiceId};
 use kodo_processes::spawn::give;
-use kodo_processes::svc::{FromSvc, RunEvent, RunOrder};
+use kodo_processes::svc::{FromSvc, RunEvent, RunOrder, ServiceSetup};
 use kodo_settings::service::LAST_SUCCESS;
 use kodo_sys::poll::Interest;
 use kodo_sys::process::{self, Child, Give, Send};
 use kodo_sys::{Result, clock, time_of_day};
 
+use super::check::Checking;
 use super::output::{DRAIN, Output};
 use super::service::{Service, descriptors};
 use super::{Helper, KEY_ENDED, KEY_RUN};
@@ -50,9 +51,10 @@ struct Run {
     stopped: Option<&'static str>,
 }
 
-enum Owner {
+pub(super) enum Owner {
     Operator(Link),
     Job(String, Output),
+    Check(Checking),
 }
 
 impl Runs {
@@ -70,6 +72,24 @@ impl Runs {
     pub(super) fn has_run(&self, service: ServiceId, job: &Job) -> bool {
         self.has_job(service, &job.name)
             || self.all.values().any(|run| run.service == service && run.command == job.command)
+    }
+
+    /// Kills the check commands, whose results nobody awaits any more.
+    pub(super) fn cancel_checks(&mut self) {
+        let checks = self.all.values_mut().filter(|run| matches!(run.owner, Owner::Check(_)));
+        checks.flat_map(|run| &mut run.child).for_each(Child::kill);
+    }
+
+    /// Adds a run that has started.
+    pub(super) fn add(
+        &mut self,
+        service: ServiceId,
+        owner: Owner,
+        child: Child,
+        timeout: Duration,
+    ) {
+        let run = self.insert(service, owner);
+        (run.child, run.deadline) = (Some(child), clock::boottime() + timeout);
     }
 
     fn insert(&mut self, service: ServiceId, owner: Owner) -> &mut Run {
@@ -115,7 +135,7 @@ impl Helper {
         let Some(mut link) = channel.filter(is_usable).map(Link::from) else {
             return self.pid1.send(&FromSvc::RunEnded(id));
         };
-        if self.service(id).presence > Presence::Absent {
+        if self.service(id).presence > Presence::Paused {
             link.offer(&RunEvent::Ready, None);
         }
         self.runs.insert(id, Owner::Operator(link));
@@ -126,10 +146,14 @@ impl Helper {
     /// that may not continue. They get no grace period, because a failover waits for the volume.
     pub(super) fn set_presence(&mut self, id: ServiceId, presence: Presence) {
         let Some(service) = self.services.get_mut(usize::from(id.0)) else { return };
-        let arrives = std::mem::replace(&mut service.presence, presence) == Presence::Absent;
+        let arrives = std::mem::replace(&mut service.presence, presence) <= Presence::Paused;
         for run in self.runs.all.values_mut().filter(|run| run.service == id) {
-            let needed =
-                if let Owner::Job(..) = run.owner { Presence::Down } else { Presence::Standby };
+            let needed = match &run.owner {
+                Owner::Job(..) => Presence::Down,
+                Owner::Operator(_) => Presence::Standby,
+                Owner::Check(check) if check.has_volume => Presence::Paused,
+                Owner::Check(_) => Presence::Absent,
+            };
             match (&mut run.child, &mut run.owner) {
                 (Some(child), _) if presence < needed => {
                     child.kill();
@@ -143,14 +167,24 @@ impl Helper {
                 _ => {}
             }
         }
-        self.move_jobs(id, presence >= Presence::Down);
+        self.move_jobs(id, presence == Presence::Paused || presence >= Presence::Down);
     }
 
-    /// Starts `command` in the service's root, in the cgroup for runs. `variables` are added to its
-    /// environment.
-    fn spawn_run(
+    /// The settings for a job or an operator's command.
+    fn present_setup(&self, id: ServiceId) -> Result<ServiceSetup> {
+        let Service { presence, setup, .. } = self.service(id);
+        let is_present = *presence > Presence::Paused && setup.root.is_some();
+        let absent =
+            || std::io::Error::other("the service has no root file system on this node now");
+        is_present.then(|| setup.clone()).ok_or_else(absent)
+    }
+
+    /// Starts `command` in the root of `setup`, in the service's cgroup for runs. `variables` are added
+    /// to its environment.
+    pub(super) fn spawn_run(
         &mut self,
         id: ServiceId,
+        setup: &ServiceSetup,
         command: &[String],
         variables: &[String],
         descriptors: &[Give<'_>],
@@ -159,17 +193,12 @@ impl Helper {
             return Err(std::io::Error::other("the node cannot restrict the service's ports"));
         }
         let service = &self.services[usize::from(id.0)];
-        if service.presence == Presence::Absent || service.setup.root.is_none() {
-            return Err(std::io::Error::other(
-                "the service has no root file system on this node now",
-            ));
-        }
-        let cgroup = self.tree.make_for_runs(&service.setup.name, service.setup.bounds)?;
-        self.ports.grant(&cgroup.directory, &service.setup.ports)?;
-        if service.setup.root.as_ref().is_some_and(|root| root.backup.is_some()) {
+        let cgroup = self.tree.make_for_runs(&setup.name, setup.bounds)?;
+        self.ports.grant(&cgroup.directory, &setup.ports)?;
+        if setup.root.as_ref().is_some_and(|root| root.backup.is_some()) {
             cgroup.yield_to_services()?;
         }
-        let child = service.run_once(command, variables, &cgroup, descriptors)?;
+        let child = service.run_once(setup, command, variables, &cgroup, descriptors)?;
         self.poller.add(&child.pidfd, KEY_ENDED, Interest::Read)?;
         Ok(child)
     }
@@ -182,15 +211,21 @@ impl Helper {
     ) -> Result<()> {
         let mut variables = vec!["KODO_EVENT=JOB".to_owned()];
         variables.extend(last_success.map(|time| format!("{LAST_SUCCESS}={time}")));
-        let (reader, writer) = process::pipe(self.service(id).setup.identity.user)?;
-        let child =
-            self.spawn_run(id, &job.command, &variables, &descriptors(writer.as_fd(), None))?;
+        let setup = self.present_setup(id)?;
+        let (reader, writer) = process::pipe(setup.identity.user)?;
+        let given = descriptors(writer.as_fd(), None);
+        let child = self.spawn_run(id, &setup, &job.command, &variables, &given)?;
+        let output = self.read_run(reader)?;
+        self.runs.add(id, Owner::Job(job.name.clone(), output), child, job.timeout);
+        Ok(())
+    }
+
+    /// Begins to read the output of the run that is added next.
+    pub(super) fn read_run(&self, reader: OwnedFd) -> Result<Output> {
         self.poller.add(&reader, KEY_RUN + self.runs.count, Interest::Read)?;
         let mut output = Output::default();
         output.open(reader);
-        let run = self.runs.insert(id, Owner::Job(job.name.clone(), output));
-        (run.child, run.deadline) = (Some(child), clock::boottime() + job.timeout);
-        Ok(())
+        Ok(output)
     }
 
     /// Starts an operator's command. Also returns the other ends of its three standard descriptors.
@@ -199,6 +234,7 @@ impl Helper {
         let (input, output, errors) = (pipe()?, pipe()?, pipe()?);
         let child = self.spawn_run(
             id,
+            &self.present_setup(id)?,
             words,
             &["KODO_EVENT=RUN".to_owned()],
             &[give(0, &input.0), give(1, &output.1), give(2, &errors.1)],
@@ -213,6 +249,11 @@ impl Helper {
         let link = match &mut run.owner {
             Owner::Job(job, output) => {
                 return self.observers.relay((name, &format!("job {job}: ")), output, &self.poller);
+            }
+            Owner::Check(check) => {
+                let (lines, ended) = check.output.read(clock::boottime());
+                check.keep(lines);
+                return ended.map_or(Ok(()), |pipe| self.poller.remove(&pipe));
             }
             Owner::Operator(link) => link,
         };
@@ -267,7 +308,7 @@ impl Helper {
             .find(|(_, run)| run.child.as_ref().is_some_and(|child| child.pid == pid));
         let Some((&number, run)) = found else { return Ok(()) };
         let result = run.stopped.map_or(Ok(exit), |why| Err(why.to_owned()));
-        if let Owner::Job(..) = run.owner {
+        if !matches!(run.owner, Owner::Operator(_)) {
             (0..DRAIN).try_for_each(|_| self.run_event(number))?;
         }
         self.end_run(number, result)
@@ -291,6 +332,7 @@ impl Helper {
                 };
                 self.record_job(service, |job| job.name == name, &result)
             }
+            Owner::Check(check) => self.pid1.send(&check.report(&result)),
             Owner::Operator(mut link) => {
                 // This fails if the operator has disconnected, because the link was removed then.
                 let _ = self.poller.remove(&link);

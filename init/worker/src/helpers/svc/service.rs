@@ -129,7 +129,7 @@ fn shared_memory(memory: u64) -> u64 {
 }
 
 /// Makes a container's `/tmp` writable, unless that would hide files or the volume.
-fn add_temporary_directory(root: &mut RootSetup) {
+pub(super) fn add_temporary_directory(root: &mut RootSetup) {
     const TMP: &str = "/tmp";
     let path = PathBuf::from(format!("{}{TMP}", root.directory));
     let mut mounts = root.writable.iter().chain(root.volume.iter().map(|(_, mount)| mount));
@@ -219,6 +219,7 @@ impl Service {
             given.push(Give { number, descriptor: pipe.as_fd() });
         }
         let child = self.run(
+            &self.setup,
             (&self.setup.program, &self.setup.arguments),
             &why,
             &given,
@@ -242,31 +243,35 @@ impl Service {
     /// restarts of the service. `variables` are added to its environment.
     pub(super) fn run_once(
         &self,
+        setup: &ServiceSetup,
         command: &[String],
         variables: &[String],
         cgroup: &Cgroup,
         descriptors: &[Give<'_>],
     ) -> Result<process::Child> {
-        let arguments = crate::start::arguments(false, &[], command);
-        self.run((config::Root::STARTER, &arguments), variables, descriptors, cgroup, None)
+        let started = crate::start::arguments(false, &[], command);
+        let program = match command.first() {
+            Some(first) if first == Agent::RUNNER => (Agent::RUNNER, command),
+            _ => (config::Root::STARTER, &started[..]),
+        };
+        self.run(setup, program, variables, descriptors, cgroup, None)
     }
 
     /// Runs a program as this service's user. It gets the root of the process
     /// `beside` which it runs, or a new one.
     fn run(
         &self,
+        setup: &ServiceSetup,
         (program, arguments): (&str, &[String]),
         why: &[String],
         descriptors: &[Give<'_>],
         cgroup: &Cgroup,
         beside: Option<&process::Child>,
     ) -> Result<process::Child> {
-        let mut environment = vec![
-            format!("KODO_NODE={}", self.setup.node),
-            format!("KODO_SERVICE={}", self.setup.name),
-        ];
+        let mut environment =
+            vec![format!("KODO_NODE={}", setup.node), format!("KODO_SERVICE={}", setup.name)];
         environment.extend_from_slice(why);
-        let root = self.setup.root.as_ref();
+        let root = setup.root.as_ref();
         match root {
             Some(root) => {
                 environment.extend(root.environment.iter().map(|pair| pair.expose().to_owned()));
@@ -292,7 +297,7 @@ impl Service {
             }),
             executes_writable: root.is_container,
             shared: root.shared_memory.unwrap_or_else(|| {
-                shared_memory(self.setup.bounds.memory.unwrap_or_else(kodo_sys::memory::total))
+                shared_memory(setup.bounds.memory.unwrap_or_else(kodo_sys::memory::total))
             }),
             own_program: [Agent::RUNNER, config::Root::STARTER]
                 .into_iter()
@@ -319,24 +324,24 @@ impl Service {
             cgroup: Some(cgroup.directory.as_fd()),
             confinement: Some(Confinement {
                 identity: Identity {
-                    user: self.setup.identity.user,
-                    group: self.setup.identity.group,
-                    groups: self.setup.identity.groups.clone(),
+                    user: setup.identity.user,
+                    group: setup.identity.group,
+                    groups: setup.identity.groups.clone(),
                 },
-                low_ports: self.setup.low_port,
+                low_ports: setup.low_port,
                 network_admin: false,
                 foreign_files: backup.is_some(),
-                reach: match (&self.setup.reads, root) {
+                reach: match (&setup.reads, root) {
                     // It sees only its own root.
                     (_, Some(_)) => Files::All,
                     (Some(directory), None) => Files::Below(process::open_directory(directory)?),
                     (None, None) => Files::Nothing,
                 },
                 network: true,
-                files: self.setup.open_files,
+                files: setup.open_files,
                 // Its cgroup has the limit. This one would also count its jobs, and other services.
                 processes: None,
-                filter: self.setup.filter.as_deref().map(filter).transpose()?,
+                filter: setup.filter.as_deref().map(filter).transpose()?,
             }),
             oom_score: if backup.is_some() && cgroup.path != self.cgroup.path { 1000 } else { 500 },
             ..privileged(arguments, descriptors)
@@ -409,6 +414,7 @@ impl Service {
             Purpose::Probe(_) | Purpose::BeforeStop => None,
         };
         let run = self.run(
+            setup,
             (path, program),
             &why,
             &descriptors(words.as_fd(), channel),

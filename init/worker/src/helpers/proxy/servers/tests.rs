@@ -116,7 +116,8 @@ server = [{{ address = "10.9.9.1:3306" }}, {{ address = "10.9.9.2:3306", backup 
                 Progress::Loaded,
                 "no reload"
             );
-            follow(Some(&self.master()), self.home.path(), &self.instance, &self.marks);
+            let situation = Situation { marks: self.marks.clone(), ..Situation::default() };
+            follow(Some(&self.master()), self.home.path(), &self.instance, &situation);
             if let Some(seen) = seen(self) {
                 return seen;
             }

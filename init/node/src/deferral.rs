@@ -1,0 +1,112 @@
+//! Lets clients wait while a service restarts on purpose.
+//!
+//! First the kernel *defers* new connections to the service's ports: it drops their SYNs, which clients
+//! repeat. Then the running requests *drain*, and only then does the service stop. The deferral ends when
+//! the service is ready again, when it has failed or left this node, or after [`limits::DEFERRAL`].
+
+use kodo_engine::Now;
+use kodo_resource::service::{ServiceIndex, State};
+
+use crate::io::{Action, Output, ServiceId};
+use crate::limits;
+use crate::node::Node;
+use crate::service_set::ServiceSet;
+
+#[derive(Debug)]
+pub(crate) struct Deferrals {
+    deferred: ServiceSet,
+    until: [Now; limits::SERVICES],
+    /// The services whose [`Action::Drain`] has no answer yet.
+    draining: ServiceSet,
+    /// The services that an operator restarts, once they have drained.
+    ordered: ServiceSet,
+    /// The deferred services that PID 1 knows.
+    reported: ServiceSet,
+}
+
+impl Deferrals {
+    pub(crate) fn new() -> Deferrals {
+        let (deferred, draining, ordered, reported) = Default::default();
+        Deferrals { deferred, until: [Now::ZERO; limits::SERVICES], draining, ordered, reported }
+    }
+
+    pub(crate) fn begin(&mut self, now: Now, service: ServiceIndex) {
+        self.deferred.insert(service);
+        self.until[usize::from(service.0)] = now + limits::DEFERRAL;
+    }
+
+    pub(crate) fn end(&mut self, service: ServiceIndex) {
+        self.deferred.remove(service);
+    }
+
+    pub(crate) fn handle_drained(&mut self, service: ServiceId) {
+        self.draining.remove(ServiceIndex(service.0));
+    }
+
+    pub(crate) fn order_restart(&mut self, service: ServiceIndex) {
+        self.ordered.insert(service);
+    }
+
+    pub(crate) fn has_order(&self, service: ServiceIndex) -> bool {
+        self.ordered.contains(service)
+    }
+
+    pub(crate) fn deadline(&self) -> Option<Now> {
+        self.deferred.iter().map(|service| self.until[usize::from(service.0)]).min()
+    }
+
+    pub(crate) fn poll(&mut self) -> Option<Output> {
+        let reported = core::mem::replace(&mut self.reported, self.deferred);
+        (reported != self.deferred).then_some(Output::Defer)
+    }
+}
+
+impl Node {
+    /// The services whose new clients must wait.
+    pub fn deferred(&self) -> impl Iterator<Item = ServiceId> + use<> {
+        self.deferrals.deferred.iter().map(|service| ServiceId(service.0))
+    }
+
+    /// Prepares the planned stop of a service. Returns whether it may stop now.
+    pub(crate) fn drain(&mut self, service: ServiceIndex) -> bool {
+        let id = ServiceId(service.0);
+        // A refusal sends a client of a clone to another instance at once.
+        let group = self.group_of(self.service_resource(id));
+        if group.is_none_or(|group| self.runs_elsewhere(group)) || !self.gate {
+            return true;
+        }
+        let Deferrals { deferred, draining, .. } = self.deferrals;
+        if !deferred.contains(service) {
+            self.deferrals.begin(self.now, service);
+            if self.supervisor.state(service) == State::Running && !draining.contains(service) {
+                self.deferrals.draining.insert(service);
+                self.requests.ask(Action::Drain(id), self.now + limits::DRAIN);
+            }
+        }
+        !self.deferrals.draining.contains(service)
+    }
+
+    /// Carries out the restarts that operators have ordered, and ends the deferrals that are over.
+    /// Returns whether that has an effect.
+    pub(crate) fn advance_deferrals(&mut self) -> bool {
+        for service in self.deferrals.ordered.iter() {
+            if self.drain(service) {
+                self.deferrals.ordered.remove(service);
+                // It may have failed, or been promoted, meanwhile.
+                let _ = self.supervisor.restart(self.now, service);
+                return true;
+            }
+        }
+        for service in self.deferrals.deferred.iter() {
+            let returns = match self.supervisor.state(service) {
+                State::Restarting | State::Recovering => true,
+                State::Running => self.deferrals.has_order(service) || self.is_paused(service),
+                State::Starting | State::Stopping | State::Stopped | State::StopFailed => false,
+            };
+            if !returns || self.now >= self.deferrals.until[usize::from(service.0)] {
+                self.deferrals.end(service);
+            }
+        }
+        self.deferrals.reported != self.deferrals.deferred
+    }
+}

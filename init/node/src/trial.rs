@@ -1,0 +1,581 @@
+//! The trial of an update, before it becomes active: of a service's files, of new versions, of BGP
+//! peers and of a packet filter.
+//!
+//! Each attempt goes through the same phases, and skips those that its subject lacks:
+//!
+//! ```text
+//! Checking -> Queued -> Applying -> Restarting -> Watching -> passed
+//! ```
+//!
+//! **One rule for rollback:** all that a trial has changed on this node is undone together, unless the
+//! update becomes active first. That happens when an attempt fails, when a service fails after it has
+//! passed, when the operator cancels, and when the operator is silent for [`SILENCE`].
+//!
+//! A process that has seen the update is *exposed*. Its failure is hidden from the engine, so a trial
+//! causes no failover. That ends only when the service works without the update again.
+
+use core::mem;
+
+use heapless::Deque;
+use kodo_engine::{GroupId, Now};
+use kodo_resource::service::{Config, ServiceConfig, ServiceIndex, State};
+use serde::{Deserialize, Serialize};
+
+use crate::config::Target;
+use crate::fact::Class;
+use crate::failure::Failure;
+use crate::io::{Output, ProbeError, ServiceId, Token};
+use crate::node::Node;
+use crate::service_set::ServiceSet;
+
+/// A trial ends when its operator has sent no request for this long.
+pub const SILENCE: Now = Now::from_secs(60);
+/// The time in which new BGP sessions must come up.
+pub const PEERS: Now = Now::from_secs(20);
+/// The time in which the operator must reach the node under a new packet filter.
+pub const FILTER: Now = Now::from_secs(6);
+/// A service must run for this long, and then pass a health check.
+const SETTLE: Now = Now::from_secs(5);
+/// A changed BGP session may still show as established for this long.
+const SETTLE_PEERS: Now = Now::from_secs(1);
+/// The limit for a helper's answer, for a check command, and for a service to take its reload signal.
+const ANSWER: Now = Now::from_secs(60);
+/// The health checks that a service gets to pass one.
+const CHECKS: u32 = 3;
+
+/// What is tried.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Subject {
+    /// A service, with those of its group that also have a new version.
+    Service(ServiceId, Run),
+    /// The BGP peers.
+    Peers,
+    /// The packet filter.
+    Filter,
+}
+
+/// The result of a service's check command.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Check {
+    /// It has accepted the update.
+    Passed,
+    /// The service has none.
+    Absent,
+    /// It has failed, but lacked something that a start has. So a restart decides.
+    Doubtful,
+    /// It has refused the update.
+    Failed,
+}
+
+/// How a running service gets an update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Run {
+    /// It does not, before the update is active.
+    Untouched,
+    /// It reads its new files.
+    Reload,
+    /// It gets a new version. That may only be a new health check.
+    Version {
+        /// Whether it restarts for that.
+        restarts: bool,
+    },
+}
+
+/// How a subject does with the update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Evidence {
+    /// All of it works.
+    Good,
+    /// Not all of it, but no less than before.
+    Tolerable,
+    /// Less than before. That may change.
+    Worse,
+}
+
+/// What else is known about a health check that has passed.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Caveat {
+    /// It began before the service had read its present files, or a proxy has yet to check a route.
+    pub is_early: bool,
+    /// The routes of a proxy that have no server.
+    pub unserved: u32,
+}
+
+/// An input of the trial.
+#[derive(Clone, Copy, Debug)]
+pub enum News<'a> {
+    /// The operator wants this tried. It replaces an attempt of the same kind.
+    Try(Subject),
+    /// The operator is still there.
+    Reminder,
+    /// The operator has cancelled or replaced the update, or a helper has lost it.
+    Cancel,
+    /// An update has become active.
+    Activated,
+    /// The answer to [`Task::Check`].
+    Checked(Token, Check),
+    /// Whether another [`Task`] has succeeded.
+    Done(Token, bool),
+    /// [`Task::Apply`] has succeeded, with these versions: each service, its settings, and whether it
+    /// restarts.
+    Versions(Token, &'a [(ServiceId, &'a ServiceConfig, bool)]),
+    /// The state of the BGP sessions.
+    Peers(Evidence),
+    /// Precedes the result of a health check.
+    Caveat(Caveat),
+    /// A service ignores its reload signal.
+    SignalIgnored(ServiceId),
+}
+
+/// An output of the trial. Each token is answered by [`News`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Task {
+    /// Run the check command of a service on the update.
+    Check(Token, ServiceId),
+    /// Put the subject into effect.
+    Apply(Token, Subject),
+    /// Report that the subject has passed, and whether it was in effect. If so, it stays.
+    Pass(Subject, bool),
+    /// Return everything to the active update. Without a fault, nothing has failed.
+    Undo(Token, Option<(Subject, Fault)>),
+}
+
+/// Why an attempt has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fault {
+    /// A [`Task`] has failed. Its helper knows why.
+    Refused,
+    /// There was no answer, or no good one, in time.
+    Overdue,
+    /// A service has not started, or has failed.
+    Failed(ServiceId, Failure),
+    /// A running service has failed a health check.
+    Unhealthy(ServiceId, ProbeError),
+    /// A route of a proxy has lost its last server.
+    Unserved,
+    /// The service ignores its reload signal.
+    SignalIgnored,
+    /// The service must restart, but is unmanaged or in maintenance.
+    Unmanaged,
+    /// Its group has stopped or restarted for another reason.
+    Interrupted,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Phase {
+    Checking(Token),
+    /// Earlier restarts end first. New files also wait for a good health check with the old ones:
+    /// otherwise files that repair a service would be blamed for its failure.
+    Queued,
+    Applying(Token),
+    Restarting,
+    Watching {
+        from: Now,
+    },
+}
+
+#[derive(Clone, Copy, Debug)]
+struct Attempt {
+    subject: Subject,
+    phase: Phase,
+    /// The limit of the phase.
+    until: Now,
+    evidence: Evidence,
+}
+
+/// The trial on this node.
+#[derive(Debug, Default)]
+pub(crate) struct Trial {
+    /// By [`Subject::kind`].
+    attempts: [Option<Attempt>; 3],
+    /// When the operator counts as gone. `None` if there is nothing to undo.
+    ends_at: Option<Now>,
+    /// The [`Task::Undo`] without an answer, and its limit.
+    undoing: Option<(Token, Now)>,
+    exposed: ServiceSet,
+    /// The exposed services that have started with the update, so that only a restart takes it away.
+    started: ServiceSet,
+    /// The services of the present attempt, and those of them that have yet to pass a health check.
+    watched: ServiceSet,
+    unproven: ServiceSet,
+    /// The latest [`Caveat`], and the routes without a server before the attempt.
+    caveat: Caveat,
+    unserved: u32,
+    tasks: Deque<Task, 8>,
+}
+
+/// The position of the services' attempt.
+const SERVICES: usize = 0;
+
+impl Subject {
+    fn kind(self) -> usize {
+        match self {
+            Subject::Service(..) => SERVICES,
+            Subject::Peers => 1,
+            Subject::Filter => 2,
+        }
+    }
+}
+
+impl Trial {
+    /// Whether a failure of this service must not reach the engine.
+    pub(crate) fn hides(&self, service: ServiceIndex) -> bool {
+        self.exposed.contains(service)
+    }
+
+    /// Whether the services that have restarted are still being judged.
+    pub(crate) fn is_judging(&self) -> bool {
+        !self.watched.is_empty()
+    }
+
+    /// Whether a start may still get the files of a trial that has ended.
+    pub(crate) fn is_undoing(&self) -> bool {
+        self.undoing.is_some()
+    }
+
+    /// Whether a start gets nothing of an update.
+    fn is_undone(&self) -> bool {
+        self.ends_at.is_none() && self.undoing.is_none()
+    }
+
+    pub(crate) fn handle_spawn(&mut self, service: ServiceIndex) {
+        if self.is_undone() {
+            self.exposed.remove(service);
+            self.started.remove(service);
+        } else if self.exposed.contains(service) || self.watched.contains(service) {
+            self.exposed.insert(service);
+            self.started.insert(service);
+        }
+    }
+
+    pub(crate) fn deadline(&self, now: Now) -> Option<Now> {
+        let times = self.attempts.iter().flatten().map(|attempt| match attempt.phase {
+            Phase::Watching { from } if now < from => from,
+            _ => attempt.until,
+        });
+        times.chain(self.ends_at).chain(self.undoing.map(|(_, until)| until)).min()
+    }
+
+    pub(crate) fn poll(&mut self) -> Option<Output> {
+        self.tasks.pop_front().map(Output::Trial)
+    }
+
+    fn ask(&mut self, task: Task) {
+        assert!(self.tasks.push_back(task).is_ok(), "tasks are drained after every input");
+    }
+}
+
+impl Node {
+    /// Whether this service is the subject of an attempt.
+    #[must_use]
+    pub fn is_on_trial(&self, service: ServiceId) -> bool {
+        let subject = self.trial.attempts[SERVICES].map(|attempt| attempt.subject);
+        matches!(subject, Some(Subject::Service(tried, ..)) if tried == service)
+    }
+
+    pub(crate) fn handle_trial(&mut self, news: News<'_>) {
+        match news {
+            News::Try(subject) => self.begin_attempt(subject),
+            News::Reminder => self.trial.ends_at = self.trial.ends_at.map(|_| self.now + SILENCE),
+            News::Cancel => self.roll_back(None),
+            News::Activated => {
+                self.trial = Trial::default();
+                self.supervisor.adopt(self.now, &self.config.supervisor, 0);
+            }
+            News::Done(token, _) if self.trial.undoing.is_some_and(|(own, _)| own == token) => {
+                self.end_undo();
+            }
+            News::Checked(token, check) => self.handle_checked(token, check),
+            News::Done(token, is_done) => self.handle_applied(token, is_done, &[]),
+            News::Versions(token, versions) => self.handle_applied(token, true, versions),
+            News::Peers(evidence) => {
+                if let Some(attempt) = &mut self.trial.attempts[Subject::Peers.kind()] {
+                    attempt.evidence = evidence;
+                }
+            }
+            News::Caveat(caveat) => self.trial.caveat = caveat,
+            News::SignalIgnored(id) if self.trial.watched.contains(ServiceIndex(id.0)) => {
+                self.fail_services(Fault::SignalIgnored);
+            }
+            News::SignalIgnored(_) => {}
+        }
+    }
+
+    /// Handles the failure of an exposed service.
+    pub(crate) fn fail_trial(&mut self, service: ServiceId, failure: Failure) {
+        let subject = Subject::Service(service, Run::Untouched);
+        self.roll_back(Some((subject, Fault::Failed(service, failure))));
+    }
+
+    /// Takes the result of a health check as evidence.
+    pub(crate) fn judge_check(&mut self, service: ServiceId, result: Result<(), ProbeError>) {
+        let (index, caveat) = (ServiceIndex(service.0), mem::take(&mut self.trial.caveat));
+        if self.supervisor.state(index) != State::Running {
+            return;
+        }
+        let is_good = result.is_ok() && !caveat.is_early;
+        if is_good && self.trial.is_undone() && !self.trial.started.contains(index) {
+            self.trial.exposed.remove(index);
+        }
+        let Some(Attempt { subject: subject @ Subject::Service(tried, run), phase, .. }) =
+            self.trial.attempts[SERVICES]
+        else {
+            return;
+        };
+        if phase == Phase::Queued && run == Run::Reload && tried == service && !caveat.is_early {
+            self.trial.unserved = caveat.unserved;
+            return match result {
+                _ if self.trial.is_undoing() => {}
+                Ok(()) => self.apply(subject),
+                Err(_) => self.pass(subject, false),
+            };
+        }
+        if !self.trial.watched.contains(index) || !self.trial.exposed.contains(index) {
+            return;
+        }
+        match result {
+            // A new process may be busy, and then its supervisor decides.
+            Err(error) if run != Run::Reload && error.overload_symptom().is_some() => {}
+            Err(error) => self.fail_services(Fault::Unhealthy(service, error)),
+            Ok(()) if run == Run::Reload && caveat.unserved > self.trial.unserved => {
+                self.fail_services(Fault::Unserved);
+            }
+            Ok(()) => {
+                if is_good && matches!(phase, Phase::Watching { from } if self.now >= from) {
+                    self.trial.unproven.remove(index);
+                }
+            }
+        }
+    }
+
+    /// Takes one step that is due. Returns whether there was one.
+    pub(crate) fn advance_trial(&mut self) -> bool {
+        if self.trial.undoing.is_some_and(|(_, until)| self.now >= until) {
+            self.end_undo();
+        } else if self.trial.ends_at.is_some_and(|at| self.now >= at) {
+            if !self.trial.exposed.is_empty() {
+                let text =
+                    format_args!("`kodo apply` has been silent for a minute: its trial ends");
+                self.log.write(self.now, Class::WARN, text);
+            }
+            self.roll_back(None);
+        } else {
+            let mut attempts = self.trial.attempts.into_iter().flatten();
+            return attempts.any(|attempt| self.advance_attempt(attempt));
+        }
+        true
+    }
+
+    fn advance_attempt(&mut self, Attempt { subject, phase, until, evidence }: Attempt) -> bool {
+        let is_late = self.now >= until;
+        let is_of_services = subject.kind() == SERVICES;
+        let has_left = |service| self.supervisor.state(service) == State::Stopped;
+        let is_good = match subject {
+            Subject::Service(..) => self.trial.unproven.is_empty(),
+            Subject::Peers | Subject::Filter => evidence == Evidence::Good,
+        };
+        match phase {
+            _ if is_of_services && self.trial.watched.iter().any(has_left) => {
+                self.fail_services(Fault::Interrupted);
+            }
+            Phase::Queued => return self.leave_queue(subject),
+            Phase::Restarting if self.has_restarted() => self.watch(subject),
+            Phase::Watching { from } if self.now >= from && is_good => self.pass(subject, true),
+            Phase::Watching { .. } if is_late && evidence == Evidence::Tolerable => {
+                self.pass(subject, true);
+            }
+            _ if is_late => self.roll_back(Some((subject, Fault::Overdue))),
+            _ => return false,
+        }
+        true
+    }
+
+    fn begin_attempt(&mut self, subject: Subject) {
+        self.trial.ends_at = Some(self.now + SILENCE);
+        match subject {
+            Subject::Service(service, _) => {
+                let token = self.requests.token();
+                self.enter(subject, Phase::Checking(token), ANSWER);
+                self.trial.ask(Task::Check(token, service));
+            }
+            Subject::Peers | Subject::Filter => self.apply(subject),
+        }
+    }
+
+    fn enter(&mut self, subject: Subject, phase: Phase, limit: Now) {
+        // Only the operator can tell whether a filter lets it in.
+        let evidence =
+            if subject == Subject::Filter { Evidence::Tolerable } else { Evidence::Worse };
+        let until = self.now.saturating_add(limit);
+        self.trial.attempts[subject.kind()] = Some(Attempt { subject, phase, until, evidence });
+    }
+
+    /// Decides whether and when a service can be tried while it runs.
+    fn leave_queue(&mut self, subject: Subject) -> bool {
+        let Subject::Service(service, run) = subject else { return false };
+        let runs = |service| self.supervisor.state(service) == State::Running;
+        match (self.group_with(service), run) {
+            (None, _) | (_, Run::Untouched) => self.pass(subject, false),
+            (Some(group), _) if self.is_restarting_any(group) || self.trial.is_undoing() => {
+                return false;
+            }
+            (_, Run::Reload) if runs(ServiceIndex(service.0)) => return false,
+            (Some(group), Run::Version { restarts: true }) if !self.is_managed(group) => {
+                self.fail_services(Fault::Unmanaged);
+            }
+            (Some(group), Run::Version { .. }) if self.services_of(group).all(runs) => {
+                self.apply(subject);
+            }
+            _ => self.pass(subject, false),
+        }
+        true
+    }
+
+    fn apply(&mut self, subject: Subject) {
+        if let Subject::Service(service, Run::Reload) = subject {
+            self.trial.exposed.insert(ServiceIndex(service.0));
+        }
+        let token = self.requests.token();
+        self.enter(subject, Phase::Applying(token), ANSWER);
+        self.trial.ask(Task::Apply(token, subject));
+    }
+
+    /// The subject of the attempt that is in this phase. An answer for any other comes too late.
+    fn subject_in(&self, phase: Phase) -> Option<Subject> {
+        let mut attempts = self.trial.attempts.iter().flatten();
+        attempts.find(|attempt| attempt.phase == phase).map(|attempt| attempt.subject)
+    }
+
+    fn handle_checked(&mut self, token: Token, check: Check) {
+        let subject = match (self.subject_in(Phase::Checking(token)), check) {
+            (None, _) => return,
+            (_, Check::Failed) => return self.fail_services(Fault::Refused),
+            (Some(Subject::Service(service, Run::Reload)), Check::Doubtful) => {
+                Subject::Service(service, Run::Version { restarts: true })
+            }
+            (Some(subject), _) => subject,
+        };
+        self.enter(subject, Phase::Queued, Now::MAX);
+    }
+
+    fn handle_applied(
+        &mut self,
+        token: Token,
+        is_done: bool,
+        versions: &[(ServiceId, &ServiceConfig, bool)],
+    ) {
+        match self.subject_in(Phase::Applying(token)) {
+            None => {}
+            Some(subject) if !is_done => self.roll_back(Some((subject, Fault::Refused))),
+            Some(Subject::Service(service, run)) => self.expose(service, run, versions),
+            Some(subject) => self.watch(subject),
+        }
+    }
+
+    /// Gives services their new settings, and restarts those that need it.
+    fn expose(
+        &mut self,
+        service: ServiceId,
+        run: Run,
+        versions: &[(ServiceId, &ServiceConfig, bool)],
+    ) {
+        let subject = Subject::Service(service, run);
+        let is_valid = |group: &GroupId| {
+            versions.iter().all(|(id, config, _)| {
+                let alone = Config { services: [(*config).clone()].into() };
+                self.group_with(*id) == Some(*group) && alone.fault().is_none()
+            })
+        };
+        let is_free = |group: &GroupId| run == Run::Reload || !self.is_restarting_any(*group);
+        let Some(group) = self.group_with(service).filter(is_valid).filter(is_free) else {
+            return self.fail_services(Fault::Interrupted);
+        };
+        let (mut tried, mut outdated) = (ServiceSet::default(), ServiceSet::default());
+        let own = (service, run == Run::Version { restarts: true });
+        for (id, restarts) in versions.iter().map(|(id, _, restarts)| (*id, *restarts)).chain([own])
+        {
+            tried.insert(ServiceIndex(id.0));
+            outdated.extend(restarts.then_some(ServiceIndex(id.0)));
+        }
+        for (id, config, _) in versions {
+            self.supervisor.configure(self.now, ServiceIndex(id.0), config);
+        }
+        self.trial.exposed.extend(tried.iter().filter(|service| !outdated.contains(*service)));
+        if !outdated.is_empty() {
+            tried.extend(self.restart_for_trial(group, outdated).iter());
+        }
+        let is_checked = |service: &ServiceIndex| self.supervisor.config(*service).probe.is_some();
+        (self.trial.watched, self.trial.unproven) =
+            (tried, tried.iter().filter(is_checked).collect());
+        match outdated.is_empty() {
+            true => self.watch(subject),
+            // The services' own timeouts limit it.
+            false => self.enter(subject, Phase::Restarting, Now::MAX),
+        }
+    }
+
+    fn watch(&mut self, subject: Subject) {
+        let probes = self.trial.watched.iter().filter_map(|at| self.supervisor.config(at).probe);
+        let period = probes.map(|probe| probe.interval + probe.timeout).max().unwrap_or_default();
+        let (settle, limit) = match subject {
+            Subject::Service(..) => (SETTLE, ANSWER + CHECKS * period),
+            Subject::Peers => (SETTLE_PEERS, PEERS),
+            Subject::Filter => (Now::ZERO, FILTER),
+        };
+        self.enter(subject, Phase::Watching { from: self.now + settle }, limit);
+    }
+
+    fn pass(&mut self, subject: Subject, was_in_effect: bool) {
+        self.trial.attempts[subject.kind()] = None;
+        if subject.kind() == SERVICES {
+            self.trial.watched = ServiceSet::default();
+        }
+        self.trial.ask(Task::Pass(subject, was_in_effect));
+    }
+
+    fn fail_services(&mut self, fault: Fault) {
+        if let Some(Attempt { subject, .. }) = self.trial.attempts[SERVICES] {
+            self.roll_back(Some((subject, fault)));
+        }
+    }
+
+    /// Ends the trial, and undoes all that it has changed.
+    fn roll_back(&mut self, fault: Option<(Subject, Fault)>) {
+        if self.trial.ends_at.take().is_none() {
+            return;
+        }
+        self.trial.attempts = Default::default();
+        let watched = mem::take(&mut self.trial.watched);
+        self.supervisor.adopt(self.now, &self.config.supervisor, 0);
+        self.reverse_restart(watched, self.trial.started);
+        let token = self.requests.token();
+        self.trial.undoing = Some((token, self.now + ANSWER));
+        self.trial.ask(Task::Undo(token, fault));
+    }
+
+    /// The files of the active update are back. A service that has started or failed with others restarts.
+    fn end_undo(&mut self) {
+        self.trial.undoing = None;
+        for service in self.trial.exposed.iter() {
+            let is_stopped = self.supervisor.state(service) == State::Stopped;
+            let restarts = self.trial.started.contains(service)
+                || self.supervisor.state(service) != State::Running;
+            if restarts && !is_stopped {
+                self.outdate(ServiceId(service.0));
+            } else if is_stopped || self.supervisor.config(service).probe.is_none() {
+                // No health check would end its exposure.
+                self.trial.exposed.remove(service);
+            }
+        }
+    }
+
+    /// Whether another node runs the group of a service.
+    #[must_use]
+    pub fn is_on_other_node(&self, service: ServiceId) -> bool {
+        self.group_with(service).is_some_and(|group| self.runs_elsewhere(group))
+    }
+
+    fn group_with(&self, service: ServiceId) -> Option<GroupId> {
+        self.group_of(self.resource_of(Target::Service(service))?)
+    }
+}

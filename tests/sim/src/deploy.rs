@@ -1,0 +1,304 @@
+//! A deploy: `kodo apply`, and what the helpers do for the node's trial.
+//!
+//! The command tries the update on one node after another, and then activates it. A node stores it at once,
+//! and one that has missed it gets it from another. Versions are `false` for the old one and `true` for the new.
+
+use core::time::Duration;
+
+use kodo_node::Node;
+use kodo_node::io::{Exit, Input, ServiceId, Token};
+use kodo_node::trial::{Check, Evidence, News, Run, Subject, Task};
+
+use crate::clock::At;
+use crate::plan::{Cut, DeployPlan, FOR_GOOD, Flaw, Plan};
+use crate::queue::Happening;
+use crate::world::World;
+
+const WEB: ServiceId = ServiceId(0);
+/// The time for which the command works after its last trial.
+const PAUSE: Duration = Duration::from_secs(12);
+
+const fn ms(ms: u64) -> Duration {
+    Duration::from_millis(ms)
+}
+
+/// A message for PID 1.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Step {
+    Try(Subject),
+    Reminder,
+    Cancel,
+    Activate,
+    Checked(Token),
+    Applied(Token, Subject),
+    Undone(Token),
+    /// A process of this generation exits, unless it has reloaded the old version since.
+    LateCrash(u32),
+}
+
+#[derive(Clone, Copy, Debug, Default)]
+struct Site {
+    active: bool,
+    /// What a start gets, and what the present process has.
+    installed: bool,
+    loaded: bool,
+    has_new_settings: bool,
+    has_passed: bool,
+    is_deferring: bool,
+}
+
+#[derive(Debug)]
+pub(crate) struct Deploy {
+    plan: DeployPlan,
+    sites: Vec<Site>,
+    /// The attempts and activations that the command has yet to ask for, last first.
+    due: Vec<(usize, Step)>,
+    /// When it goes on.
+    next_at: At,
+    steps: u32,
+}
+
+impl Deploy {
+    pub(crate) fn new(whole: &Plan) -> Option<Deploy> {
+        let (plan, nodes) = (whole.deploy?, 0..whole.cluster.nodes);
+        let run = if plan.restarts { Run::Version { restarts: true } } else { Run::Reload };
+        let settings = [Subject::Peers, Subject::Filter].into_iter().filter(|_| plan.has_settings);
+        let steps = [Subject::Service(WEB, run)].into_iter().chain(settings).map(Step::Try);
+        let steps = steps.chain([Step::Activate]);
+        let mut due =
+            Vec::from_iter(steps.flat_map(|step| nodes.clone().map(move |id| (id, step))));
+        due.reverse();
+        let sites = vec![Site::default(); nodes.len()];
+        Some(Deploy { plan, sites, due, next_at: plan.at, steps: 0 })
+    }
+}
+
+impl World {
+    fn site(&mut self, id: usize) -> &mut Site {
+        &mut self.deploy.as_mut().expect("a deploy").sites[id]
+    }
+
+    fn flaw(&self) -> Option<Flaw> {
+        self.deploy.as_ref()?.plan.flaw
+    }
+
+    /// Counts a step on a node, and interrupts the deploy if that is due.
+    fn count_step(&mut self, id: usize) {
+        let Some(deploy) = &mut self.deploy else { return };
+        deploy.steps += 1;
+        match deploy.plan.cut.filter(|(step, _)| *step == deploy.steps) {
+            None => {}
+            Some((_, Cut::Command)) => deploy.due.clear(),
+            Some((_, Cut::Node)) => self.later(id, Duration::ZERO, Happening::Reset),
+            Some((_, Cut::Power)) => {
+                for id in 0..deploy.sites.len() {
+                    self.later(id, Duration::ZERO, Happening::Reset);
+                }
+            }
+        }
+    }
+
+    /// Ends the command, which cancels the trials that it knows of.
+    fn fail_deploy(&mut self) {
+        let Some(deploy) = self.deploy.as_mut().filter(|deploy| !deploy.due.is_empty()) else {
+            return;
+        };
+        deploy.due.clear();
+        for id in 0..deploy.sites.len() {
+            self.later(id, ms(300), Happening::Deploy(Step::Cancel));
+        }
+    }
+
+    /// The command's next request, and the exchange of missed updates. Called regularly.
+    pub(crate) fn drive_deploy(&mut self) {
+        let now = self.now();
+        let Some(deploy) = self.deploy.as_mut().filter(|deploy| now >= deploy.plan.at) else {
+            return;
+        };
+        let is_up = |id: &usize| self.machines[*id].node.is_some();
+        let up = Vec::from_iter((0..deploy.sites.len()).filter(is_up));
+        let mut requests = Vec::new();
+        if deploy.due.is_empty() && up.iter().any(|id| deploy.sites[*id].active) {
+            requests.extend(up.iter().map(|id| (*id, Step::Activate)));
+        } else if !deploy.due.is_empty() {
+            requests.extend(up.iter().map(|id| (*id, Step::Reminder)));
+        }
+        if now >= deploy.next_at
+            && let Some(&(id, step)) = deploy.due.last()
+        {
+            deploy.next_at = FOR_GOOD;
+            requests.push((id, step));
+        }
+        for (id, step) in requests {
+            self.later(id, ms(1), Happening::Deploy(step));
+        }
+    }
+
+    /// The command's request has succeeded.
+    fn go_on_deploying(&mut self) {
+        let now = self.now();
+        let Some(deploy) = &mut self.deploy else { return };
+        let was_trial = matches!(deploy.due.pop(), Some((_, Step::Try(_))));
+        let is_last = was_trial && matches!(deploy.due.last(), Some((_, Step::Activate)));
+        deploy.next_at = if is_last { now + PAUSE } else { now };
+    }
+
+    pub(crate) fn deploy_step(&mut self, id: usize, step: Step) {
+        let news = match step {
+            Step::Reminder => return self.step(id, Input::Trial(News::Reminder)),
+            Step::Activate if self.site(id).active => return,
+            Step::LateCrash(_) if !self.site(id).loaded => return,
+            Step::LateCrash(generation) => {
+                return self.later(id, ms(0), Happening::Exits(0, generation, Exit::Code(1)));
+            }
+            Step::Try(subject) => News::Try(subject),
+            Step::Cancel => News::Cancel,
+            Step::Activate => {
+                *self.site(id) = Site { active: true, has_new_settings: false, ..*self.site(id) };
+                self.step(id, Input::Trial(News::Activated));
+                self.go_on_deploying();
+                self.install(id, true);
+                return self.count_step(id);
+            }
+            Step::Checked(token) => News::Checked(
+                token,
+                match self.flaw() {
+                    Some(Flaw::Check) => Check::Failed,
+                    Some(Flaw::Start) => Check::Doubtful,
+                    _ => Check::Passed,
+                },
+            ),
+            Step::Applied(token, subject) => {
+                match subject {
+                    Subject::Service(_, Run::Reload) => self.install(id, true),
+                    Subject::Service(..) => self.site(id).installed = true,
+                    Subject::Peers | Subject::Filter => self.site(id).has_new_settings = true,
+                }
+                News::Done(token, true)
+            }
+            Step::Undone(token) => {
+                let active = self.site(id).active;
+                self.site(id).has_new_settings = false;
+                self.install(id, active);
+                News::Done(token, true)
+            }
+        };
+        self.step(id, Input::Trial(news));
+        if matches!(step, Step::Applied(_, Subject::Peers)) {
+            let are_refused = self.flaw() == Some(Flaw::Peers);
+            let evidence = if are_refused { Evidence::Worse } else { Evidence::Good };
+            self.step(id, Input::Trial(News::Peers(evidence)));
+        }
+        self.count_step(id);
+    }
+
+    /// Installs a version. A process that can reload gets it too. An active one restarts any other.
+    fn install(&mut self, id: usize, version: bool) {
+        let restarts = self.deploy.as_ref().is_some_and(|deploy| deploy.plan.restarts);
+        self.site(id).installed = version;
+        if self.site(id).loaded == version {
+            return;
+        }
+        if !restarts && !matches!(self.flaw(), Some(Flaw::Check | Flaw::Start)) {
+            self.load_version(id);
+        } else if self.site(id).active
+            && let Some(node) = &mut self.machines[id].node
+        {
+            node.outdate(WEB);
+            self.settle(id);
+        }
+    }
+
+    /// The service's process, if there is one, reads the installed version.
+    pub(crate) fn load_version(&mut self, id: usize) {
+        let (now, flaw) = (self.now(), self.flaw());
+        let Some(site) = self.deploy.as_mut().map(|deploy| &mut deploy.sites[id]) else { return };
+        let machine = &mut self.machines[id];
+        let Some(process) = &mut machine.kernel.services[0].process else { return };
+        site.loaded = site.installed;
+        let crash = Happening::Exits(0, process.generation, Exit::Code(1));
+        let late = Happening::Deploy(Step::LateCrash(process.generation));
+        let soon = machine.rng.time(ms(1), ms(2000));
+        match flaw.filter(|_| site.loaded) {
+            Some(Flaw::Check | Flaw::Start | Flaw::Crash) => self.later(id, soon, crash),
+            Some(Flaw::Late) => self.later(id, soon + ms(10_000), late),
+            Some(Flaw::Unhealthy) => process.ready = FOR_GOOD,
+            // A reload takes its time.
+            Some(Flaw::Peers) | None if process.ready == FOR_GOOD => process.ready = now + soon * 3,
+            Some(Flaw::Peers) | None => {}
+        }
+        self.count_step(id);
+    }
+
+    pub(crate) fn perform_trial(&mut self, id: usize, task: Task) {
+        let now = self.now();
+        self.story.machine(now, id, format_args!("{task:?}"));
+        let wait = self.machines[id].rng.time(ms(1), ms(900));
+        match task {
+            Task::Check(token, _) => self.later(id, wait, Happening::Deploy(Step::Checked(token))),
+            // The files helper takes its requests in order.
+            Task::Apply(token, subject) => {
+                if self.plan.cluster.promotable(0) {
+                    self.checks.deployed(id);
+                }
+                self.later(id, ms(1), Happening::Deploy(Step::Applied(token, subject)));
+            }
+            Task::Pass(subject, was_in_effect) => {
+                self.site(id).has_passed |=
+                    was_in_effect && matches!(subject, Subject::Service(..));
+                self.go_on_deploying();
+            }
+            Task::Undo(token, _) => {
+                self.later(id, wait + ms(1), Happening::Deploy(Step::Undone(token)));
+                self.fail_deploy();
+            }
+        }
+        self.count_step(id);
+    }
+
+    pub(crate) fn defer(&mut self, id: usize, node: &Node) {
+        if self.deploy.is_some() {
+            self.site(id).is_deferring = node.deferred().next().is_some();
+        }
+    }
+
+    /// A node's life ends, and with it a command that is at work.
+    pub(crate) fn forget_trial(&mut self, id: usize) {
+        if self.deploy.as_ref().is_some_and(|deploy| deploy.steps > 0) {
+            let active = self.site(id).active;
+            *self.site(id) = Site { active, installed: active, loaded: active, ..Site::default() };
+            self.fail_deploy();
+        }
+    }
+
+    /// Checks that new clients wait while a service restarts.
+    pub(crate) fn check_planned_stop(&mut self, id: usize, node: &Node) {
+        let is_restart = node.presence(WEB) == kodo_node::Presence::Paused;
+        let is_serving =
+            self.machines[id].serves(0, self.now()) && !self.plan.cluster.promotable(0);
+        if self.deploy.is_some() && is_restart && is_serving && !self.site(id).is_deferring {
+            self.checks.broken("17", self.now(), "a restart refuses clients");
+        }
+    }
+
+    /// Checks that the run ends with one whole version, which is the new one only if that is sound.
+    pub(crate) fn check_versions(&mut self) {
+        let Some(Deploy { plan, sites, .. }) = &self.deploy else { return };
+        let version = sites[0].active;
+        let is_whole = |(id, site): (usize, &Site)| {
+            let runs = self.machines[id].kernel.services[0].process.is_some();
+            (site.active, site.installed) == (version, version)
+                && (!runs || site.loaded == version)
+                && !site.has_new_settings
+                && !site.is_deferring
+        };
+        let is_expected = match (plan.flaw, plan.cut) {
+            (None, None) => version && sites.iter().any(|site| site.has_passed),
+            (None, Some(_)) => true,
+            (Some(_), _) => !version,
+        };
+        if !sites.iter().enumerate().all(is_whole) || !is_expected {
+            self.checks.broken("17", self.now(), &format!("the deploy ends with {sites:?}"));
+        }
+    }
+}

@@ -1,0 +1,52 @@
+//! `kodo apply` with sound and flawed versions, interrupted at each of its steps.
+//!
+//! The world checks that one whole version remains. Any failure that the engine learns of is unexplained.
+
+use super::draft::{Draft, secs};
+use super::{Scenario, data, expect};
+use crate::plan::{Cut, DeployPlan, Flaw, GroupPlan};
+
+/// More steps than any deploy has.
+const STEPS: u64 = 36;
+
+pub(super) const DEPLOY: Scenario = Scenario {
+    name: "deploy",
+    make: |draft| {
+        match draft.rng.below(3) {
+            0 => data::mirrored(draft),
+            1 => {
+                draft.plan.cluster.groups =
+                    vec![GroupPlan { promotable: true, ..GroupPlan::default() }];
+            }
+            _ => {}
+        }
+        draft.plan.cluster.migration_threshold = 1;
+        let flaws =
+            [Flaw::Check, Flaw::Start, Flaw::Crash, Flaw::Unhealthy, Flaw::Late, Flaw::Peers];
+        let flaw = draft.rng.chance(600).then(|| draft.rng.pick(&flaws));
+        let step = u32::try_from(draft.rng.range(1, STEPS)).unwrap_or(1);
+        let step = if flaw.is_some() { step.div_ceil(3) } else { step };
+        let cut = draft.rng.pick(&[None, Some(Cut::Command), Some(Cut::Node), Some(Cut::Power)]);
+        let deploy = DeployPlan {
+            at: moment(draft),
+            restarts: draft.rng.chance(500),
+            has_settings: flaw == Some(Flaw::Peers) || draft.rng.chance(300),
+            flaw,
+            cut: cut.map(|cut| (step, cut)),
+        };
+        draft.plan.deploy = Some(deploy);
+        draft.plan.healed = deploy.at + secs(180);
+    },
+    judge: |plan, facts, _| {
+        let Some(deploy) = plan.deploy else { return Ok(()) };
+        let may_move =
+            plan.cluster.promotable(0) || matches!(deploy.cut, Some((_, Cut::Node | Cut::Power)));
+        let moves = facts.begun(0, deploy.at, plan.healed).count();
+        expect(may_move || moves == 0, || format!("the trial has moved the group {moves} times"))
+    },
+};
+
+/// A time at which the replicas are in sync too.
+fn moment(draft: &mut Draft) -> crate::clock::At {
+    draft.moment() + secs(15)
+}
