@@ -234,6 +234,19 @@ fn import(words: &[&str]) -> String {
     String::from_utf8(made.stdout).expect("a cluster file")
 }
 
+/// Copies the files of an example, and adds a certificate.
+pub(crate) fn copy_example(example: &str, to: &Path) {
+    let files = kodo_image::selection::read_all(&workspace().join("image/examples").join(example));
+    for file in files.expect("the example's files") {
+        let path = to.join(file.path);
+        std::fs::create_dir_all(path.with_file_name(""))
+            .and_then(|()| std::fs::write(path, file.content))
+            .expect("a copy");
+    }
+    let certificate = certificates::self_signed().expect("a certificate");
+    std::fs::write(to.join(certificates::EXAMPLE), certificate).expect("a file");
+}
+
 /// Builds the cluster's image. Returns its `boot.json`.
 pub fn boot_json(cluster: Cluster) -> PathBuf {
     static BUILT: LazyLock<Mutex<BTreeMap<Cluster, PathBuf>>> = LazyLock::new(Mutex::default);
@@ -242,18 +255,7 @@ pub fn boot_json(cluster: Cluster) -> PathBuf {
     let name = format!("{:016x}", BuildHasherDefault::<DefaultHasher>::new().hash_one(cluster));
     let make = || {
         if let Some((directory, _)) = cluster.file.split_once('/') {
-            let files = kodo_image::selection::read_all(
-                &workspace().join("image/examples").join(directory),
-            );
-            for file in files.expect("the example's files") {
-                let path = workspace().join("target/lab").join(&name).join(file.path);
-                std::fs::create_dir_all(path.with_file_name(""))
-                    .and_then(|()| std::fs::write(path, file.content))
-                    .expect("a copy");
-            }
-            let path = workspace().join("target/lab").join(&name).join(certificates::EXAMPLE);
-            std::fs::write(path, certificates::self_signed().expect("a certificate"))
-                .expect("a file");
+            copy_example(directory, &workspace().join("target/lab").join(&name));
         }
         make(programs(), &name, &text(cluster), |request| {
             request.packs_quickly = true;
@@ -268,15 +270,25 @@ pub fn boot_json(cluster: Cluster) -> PathBuf {
 /// Builds the cluster's `kodo.img` in a directory of this name, signed with a key for tests. The
 /// cluster file contains the name of the directory, so no two are equal.
 pub fn disk(cluster: Cluster, name: &'static str) -> PathBuf {
-    disk_of(programs, cluster, name)
+    disk_of(programs, cluster, name, SMALL_DISK)
+}
+
+/// The same with room for an application, and for a volume on the boot disk.
+pub fn large_disk(cluster: Cluster, name: &'static str) -> PathBuf {
+    disk_of(programs, cluster, name, Sizes { total: Some(1 << 30), ..SMALL_DISK })
 }
 
 /// Builds the pair's `kodo.img` with a PID 1 that cannot be executed.
 pub fn broken_disk() -> PathBuf {
-    disk_of(|| Programs::Carried([b"not a program"; _]), PAIR, "bad")
+    disk_of(|| Programs::Carried([b"not a program"; _]), PAIR, "bad", SMALL_DISK)
 }
 
-fn disk_of(programs: fn() -> Programs, cluster: Cluster, name: &'static str) -> PathBuf {
+fn disk_of(
+    programs: fn() -> Programs,
+    cluster: Cluster,
+    name: &'static str,
+    sizes: Sizes,
+) -> PathBuf {
     static BUILT: LazyLock<Mutex<BTreeMap<&str, PathBuf>>> = LazyLock::new(Mutex::default);
     let mut built = BUILT.lock().unwrap_or_else(PoisonError::into_inner);
     let make = || {
@@ -284,7 +296,7 @@ fn disk_of(programs: fn() -> Programs, cluster: Cluster, name: &'static str) -> 
         let keys = Some(keys.unwrap_or_else(|error| panic!("{error}")));
         let text = format!("# {name}\n{}", text(cluster));
         let boot = make(programs(), name, &text, |request| {
-            request.disk = Some(Disk { keys, sizes: SMALL_DISK });
+            request.disk = Some(Disk { keys, sizes });
         });
         boot.with_file_name("kodo.img")
     };

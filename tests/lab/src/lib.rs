@@ -36,7 +36,7 @@ pub use http::{exchange, get, send};
 pub use image::{
     BONDED, BOOKWORM, Cluster, DATABASE, DIRECTORS, DJANGO, FROM_CIB, FROM_GATEWAY, FROM_HEARTBEAT,
     GATEWAY, MARIADB, PAIR, POSTGRESQL, PROMOTABLE, PROXY, THREE, VOTER, Variant, WITNESS,
-    WORDPRESS, alone, boot_json, broken_disk, certificate, command, disk,
+    WORDPRESS, alone, boot_json, broken_disk, certificate, command, disk, large_disk,
 };
 pub use operator::{Desk, Told};
 pub use released::{previous_command, previous_image};

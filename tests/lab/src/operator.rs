@@ -8,7 +8,7 @@ use std::cell::Cell;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use crate::image::{Cluster, Variant, command, text, workspace};
+use crate::image::{Cluster, Variant, command, copy_example, text, workspace};
 use crate::story::{Story, TOKEN};
 
 /// The result of a command.
@@ -43,6 +43,16 @@ impl Desk {
         let parent = path.parent().expect("it lies in the directory");
         std::fs::create_dir_all(parent).expect("a directory");
         std::fs::write(&path, content).expect("written");
+    }
+
+    /// Copies the files of an example here.
+    pub fn copy_example(&self, example: &str) {
+        copy_example(example, &self.directory);
+    }
+
+    /// The content of a file here.
+    pub fn read(&self, name: &str) -> String {
+        std::fs::read_to_string(self.directory.join(name)).expect("a file")
     }
 
     /// Writes a new cluster file: the scenario's own with these replacements, and `more` at its

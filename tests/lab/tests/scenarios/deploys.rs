@@ -7,10 +7,12 @@ use std::time::{Duration, Instant};
 
 use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::load::Requests;
-use kodo_tests_lab::{Cluster, DATABASE, Desk, PAIR, Story, Told, Variant, brought, get};
+use kodo_tests_lab::{
+    Cluster, DATABASE, Desk, GROUP, PAIR, Story, Told, Variant, brought, disk, get,
+};
 use tempfile::TempDir;
 
-use crate::runs::succeeds;
+use crate::runs::{has_problem, succeeds};
 use crate::sql::SLOW;
 
 const STATE: Variant = &[
@@ -231,5 +233,76 @@ fn interruption_in_each_step_leaves_one_whole_version() {
         assert!(one == other && [step, &serving].contains(&&*one), "{step}: {one}, {other}");
         serving = one;
     }
+    shop.story.measured();
+}
+
+#[test]
+#[ignore = "long"]
+fn version_outlasts_an_older_image_a_new_disk_and_an_older_apply() {
+    use std::io::{BufRead as _, BufReader};
+
+    use rustix::process::{Pid, Signal, kill_process};
+
+    let home = tempfile::tempdir().expect("a directory");
+    brought::container(home.path());
+    let origin =
+        format!("oci = \"{}/image.tar\"\nwritable = [\"/run/nginx\"]", home.path().display());
+    let cluster = PAIR.with(vec![("kind = \"builtin\"", &*origin.leak())].leak()).changed();
+    let first = disk(cluster, "first-version");
+    let story = Story::on(cluster, |options| {
+        (options.disk_image, options.memory_mb) = (Some(first.clone()), 320);
+        options.probe.every = Duration::from_millis(250);
+    });
+    let shop = Shop { story, home, desk: Desk::new("versions", cluster) };
+    let story = &shop.story;
+    let deploy = |version: &str| {
+        shop.build(version);
+        assert_eq!(shop.apply(&[]).code, 0);
+    };
+    let update = |image| assert_eq!(Desk::kodo(story, &["update"], image).code, 0);
+    let serves = |version: &str| {
+        for node in story.nodes() {
+            assert_eq!(story.kodo(&["move", GROUP, &node]).code, 0);
+            assert_eq!(shop.version(&node), version, "{node}");
+        }
+    };
+    deploy("second");
+    let second = disk(cluster, "second-version");
+    update(&second);
+    deploy("third");
+    update(&first);
+    serves("third");
+
+    story.lab.power_off("node1").expect("power");
+    std::fs::copy(&first, story.lab.disk("node1").expect("a disk")).expect("a new disk");
+    story.lab.power_on("node1").expect("power");
+    shop.settled();
+    serves("third");
+    assert!(story.kodo(&["status"]).text.contains("on node1, node2  deployed"));
+
+    shop.build("slow");
+    let mut slow = shop.start_apply();
+    let mut lines = BufReader::new(slow.stdout.take().expect("a pipe")).lines();
+    assert!(lines.any(|line| line.expect("a line").contains("Placement")));
+    kill_process(Pid::from_child(&slow), Signal::STOP).expect("a signal");
+    deploy("fourth");
+    kill_process(Pid::from_child(&slow), Signal::CONT).expect("a signal");
+    assert_eq!(slow.wait().expect("its end").code(), Some(1));
+    serves("fourth");
+
+    std::fs::remove_file(shop.home.path().join("image.tar")).expect("a file");
+    let file = shop.desk.file(&[], "");
+    assert_eq!(Desk::kodo(story, &["apply", "--yes", "--strict"], &file).code, 1);
+    assert_eq!(Desk::kodo(story, &["rollback", "web", "--yes", "--cluster"], &file).code, 0);
+    shop.blackout();
+    serves("third");
+
+    // Without a volume, the nodes remember a job's failure.
+    let job = "job = [{ name = 'bad', schedule = '* * * * *', command = ['/usr/sbin/nginx', '-x'] }]\nwritable =";
+    let (active, other) = story.roles(SLOW);
+    assert_eq!(shop.apply(vec![("writable =", job)].leak()).code, 0);
+    has_problem(story, &active, &["job-failed", "invalid option"]);
+    story.kodo(&["move", GROUP, &other]);
+    has_problem(story, &other, &["job-failed", "its last run has failed"]);
     shop.story.measured();
 }

@@ -46,6 +46,7 @@ mod origins;
 mod pair;
 mod pebble;
 mod plain;
+mod planned;
 mod ports;
 mod postgresql;
 mod problems;

@@ -5,7 +5,7 @@
 use std::io::{BufRead as _, BufReader, Write as _};
 use std::process::{Child, Command, Stdio};
 
-use kodo_tests_lab::{Cluster, MARIADB, Story, Told};
+use kodo_tests_lab::{Cluster, Desk, MARIADB, Story, Told};
 
 use crate::sql::SLOW;
 
@@ -219,4 +219,40 @@ fn hanging_job_is_not_started_twice_and_is_a_problem() {
     story.says(&active, "job shop/slow: its failure is cleared", before, SLOW);
     story.settled();
     story.end();
+}
+
+#[test]
+#[ignore = "long"]
+fn job_that_is_due_during_a_deploy_runs_once_afterwards() {
+    let story = migrated(CLUSTER);
+    let now: u64 = shell(&story, "busybox date +%s").trim().parse().expect("a time");
+    let due = (now + 45).next_multiple_of(60);
+    // In Tokyo, nine hours ahead.
+    let job = format!(
+        "job = [{{ name = 'once', schedule = '{} {} * * *', time_zone = 'Asia/Tokyo', \
+         command = ['sh', '-c', 'busybox date +%s >> /data/runs'] }},",
+        due / 60 % 60,
+        (due / 3600 + 9) % 24
+    );
+    let ready = due + 10;
+    let start = format!(
+        "[\"-c\", \"until [ $(busybox date +%s) -ge {ready} ]; do sleep 1; done; [ -e /data/index.html ] && exec busybox httpd"
+    );
+    let original = std::fs::read_to_string(story.cluster_file()).expect("the file");
+    let (desk, with_job) = (Desk::new("due-job", CLUSTER), original.replace("job = [", &job));
+    let slow = with_job.replace("[\"-c\", \"[ -e /data/index.html ] && exec busybox httpd", &start);
+    for text in [with_job, slow] {
+        let file = desk.file(&[], "");
+        std::fs::write(&file, text).expect("a file");
+        assert_eq!(Desk::kodo(&story, &["apply", "--yes"], &file).code, 0);
+    }
+    story.waits("the job's result", SLOW, |_| {
+        let list = story.kodo(&["jobs"]).text;
+        list.lines()
+            .any(|line| line.contains("shop/once") && line.contains("succeeded"))
+            .then_some(())
+    });
+    let runs = shell(&story, "cat /data/runs");
+    assert!(runs.trim().parse::<u64>().is_ok_and(|time| time >= ready), "{runs}");
+    story.measured();
 }

@@ -1,0 +1,244 @@
+//! Planned changes beside a volume: clients wait for them, and files that would not start are refused.
+//!
+//! Concerns: `node/src/deferral` `node/src/trial` `program/deferral` `svc/check` `check-configuration`
+
+use std::process::Command;
+use std::sync::Mutex;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
+
+use kodo_tests_lab::hosts::Host;
+use kodo_tests_lab::{Cluster, DJANGO, Desk, MARIADB, Story, Variant, large_disk};
+
+use crate::runs::succeeds;
+use crate::sql::{self, SLOW};
+
+const START: Duration = Duration::from_secs(600);
+const CLIENTS: usize = 4;
+const AT_DESK: Variant = &[
+    ("\"app\"", "\"../desks/planned/app\""),
+    ("\"django.env\"", "\"../desks/planned/django.env\""),
+    ("\"postgresql.env\"", "\"../desks/planned/postgresql.env\""),
+    ("\"site.pem\"", "\"../desks/planned/site.pem\""),
+];
+const URLS: &str = "app/mysite/urls.py";
+/// Stores each post, and answers with the version of the code.
+const NOTES: &str = r#"
+from django.views.decorators.csrf import csrf_exempt
+
+@csrf_exempt
+def note(request):
+    if request.method == "POST":
+        Document.objects.create(file=request.POST["text"])
+    return HttpResponse("version 0.")
+
+urlpatterns.insert(0, path("note", note))
+"#;
+
+fn django(changes: Variant) -> (Cluster, Desk) {
+    let cluster = DJANGO.with([AT_DESK, changes].concat().leak()).changed();
+    let desk = Desk::new("planned", cluster);
+    desk.copy_example("django");
+    desk.write(URLS, &(desk.read(URLS) + NOTES));
+    (cluster, desk)
+}
+
+fn apply(story: &Story) -> kodo_tests_lab::Told {
+    story.kodo(&["apply", "--yes", "--strict", story.cluster_file()])
+}
+
+/// Gets the page, or posts a text. The client never repeats a request.
+fn request(host: &Host, text: Option<&str>) -> Result<String, String> {
+    let mut curl = Command::new("curl");
+    curl.args(["-fksS", "--noproxy", "*", "-m", "60", "https://192.168.0.33/note"]);
+    let done =
+        host.run(curl.args(text.iter().flat_map(|text| ["-d".into(), format!("text={text}")])));
+    let text = |bytes| String::from_utf8_lossy(bytes).into_owned();
+    if done.status.success() { Ok(text(&done.stdout)) } else { Err(text(&done.stderr)) }
+}
+
+#[derive(Default)]
+struct Results {
+    count: usize,
+    acknowledged: Vec<String>,
+    failures: Vec<String>,
+    longest: Duration,
+}
+
+/// Runs busy clients during `work`, and until each has had an answer after it.
+fn under_load(host: &Host, kind: &str, work: impl FnOnce()) -> Results {
+    struct SetOnDrop<'a>(&'a AtomicBool);
+    impl Drop for SetOnDrop<'_> {
+        fn drop(&mut self) {
+            self.0.store(true, Ordering::Relaxed);
+        }
+    }
+    let (results, is_over) = (Mutex::new(Results::default()), AtomicBool::new(false));
+    let client = |client: usize| {
+        for number in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
+            let text = (number % 2 == 0).then(|| format!("{kind}-{client}-{number}"));
+            let began = Instant::now();
+            let answer = request(host, text.as_deref());
+            let mut results = results.lock().expect("no panic");
+            results.count += 1;
+            results.longest = results.longest.max(began.elapsed());
+            match answer {
+                Ok(_) => results.acknowledged.extend(text),
+                Err(why) => {
+                    print!("failed after {:?}: {why}", began.elapsed());
+                    results.failures.push(format!("{kind}: {why}"));
+                }
+            }
+        }
+    };
+    std::thread::scope(|scope| {
+        let _end = SetOnDrop(&is_over);
+        (0..CLIENTS).for_each(|number| _ = scope.spawn(move || client(number)));
+        work();
+    });
+    let results = results.into_inner().expect("no panic");
+    let Results { count, failures, longest, .. } = &results;
+    println!("{kind}: {count} requests, {} failed, longest wait {longest:?}", failures.len());
+    results
+}
+
+#[test]
+#[ignore = "long"]
+fn django_loses_no_request_to_planned_changes() {
+    let (cluster, desk) = django(&[]);
+    let [old, new] = ["planned-old", "planned-new"].map(|name| large_disk(cluster, name));
+    let story = Story::dark_on(cluster, |options| {
+        (options.disk_image, options.memory_mb) = (Some(old), 1280);
+        options.probe.connect_only();
+    });
+    let host = Host::join(&story.lab, "lan", "clients", &["192.168.0.50/24"]);
+    story.lab.power_on_all().expect("power");
+    story.serving(START);
+    story.settled();
+    let has_version = |version| assert_eq!(request(&host, None), Ok(format!("version {version}.")));
+    let moves = under_load(&host, "moves", || {
+        for _ in 0..5 {
+            assert_eq!(story.kodo(&["move", "site", &story.roles(START).1]).code, 0);
+            has_version(0);
+        }
+    });
+    let restarts = under_load(&host, "restarts", || {
+        for service in ["django", "postgresql", "django", "django", "django"] {
+            assert_eq!(story.kodo(&["restart", service]).code, 0);
+            has_version(0);
+        }
+    });
+    let deploys = under_load(&host, "deploys", || {
+        for version in 1..=10 {
+            let old = format!("version {}.", version - 1);
+            desk.write(URLS, &desk.read(URLS).replace(&old, &format!("version {version}.")));
+            // A new variable needs a restart instead of a reload.
+            if version % 2 == 1 {
+                desk.write("django.env", &format!("{}V{version}=1\n", desk.read("django.env")));
+            }
+            assert_eq!(apply(&story).code, 0);
+            has_version(version);
+        }
+    });
+    let update = under_load(&host, "update", || {
+        assert_eq!(Desk::kodo(&story, &["update"], &new).code, 0);
+        has_version(10);
+    });
+    let all = [moves, restarts, deploys, update];
+    assert_eq!(all.iter().flat_map(|it| &it.failures).collect::<Vec<_>>(), [""; 0]);
+    let select = ["psql", "-At", "django", "-c", "select file from mysite_document"];
+    let stored = crate::runs::command(&story, "postgresql", &select).output().expect("kodo").stdout;
+    let mut stored: Vec<_> = String::from_utf8_lossy(&stored).lines().map(str::to_owned).collect();
+    let mut acknowledged: Vec<_> = all.into_iter().flat_map(|it| it.acknowledged).collect();
+    stored.sort();
+    acknowledged.sort();
+    println!("{} posts", acknowledged.len());
+    assert!(stored == acknowledged && stored.len() > 100, "{} are stored", stored.len());
+    story.measured();
+}
+
+/// Copies a file of a recipe to the desk.
+fn copy_from_recipe(desk: &Desk, recipe: &str, file: &str, to: &str, port: &str) {
+    let path =
+        format!("{}/../../image/recipes/{recipe}/overlay/{file}", env!("CARGO_MANIFEST_DIR"));
+    desk.write(to, &std::fs::read_to_string(path).expect("a file").replace("@PORT@", port));
+}
+
+/// Applies each line at the end of its file, and expects the program's message. Then nothing has moved or
+/// failed, and a failover works.
+fn refuses(story: &Story, desk: &Desk, cases: &[(&str, &str, &str)]) {
+    let ((active, other), before) = (story.roles(START), story.now());
+    for (file, line, message) in cases {
+        let good = desk.read(file);
+        desk.write(file, &format!("{good}{line}\n"));
+        let told = apply(story);
+        assert!(told.code == 1 && told.text.contains(message), "{line}");
+        desk.write(file, &good);
+    }
+    assert_eq!(story.takeovers(before), [""; 0]);
+    assert_eq!(story.admin(&active).status().expect("a status")["groups"][0]["failures"], 0);
+    story.power_loss(&active, &other, START);
+}
+
+#[test]
+#[ignore = "long"]
+fn files_that_postgresql_nginx_or_gunicorn_would_not_start_with_are_refused() {
+    const NGINX: &str = "[[service]]\nname = 'pages'\nrecipe = 'nginx'\nport = 81\n\
+        files = '../desks/planned/nginx'\nfiles_at = '/etc/nginx'\n[[vip]]";
+    let (cluster, desk) = django(&[
+        ("private = true", "files = '../desks/planned/postgresql'\nprivate = true"),
+        ("[\"mysite.wsgi\"]", "[\"--preload\", \"mysite.wsgi\"]"),
+        ("[[vip]]", NGINX),
+        ("\"django\", \"vip\"", "\"django\", \"pages\", \"vip\""),
+    ]);
+    let [settings, access] = ["postgresql/postgresql.conf", "postgresql/pg_hba.conf"];
+    for file in [settings, access] {
+        copy_from_recipe(&desk, "postgresql-volume", &format!("etc/{file}"), file, "5432");
+    }
+    copy_from_recipe(&desk, "nginx", "etc/nginx/nginx.conf", "nginx/nginx.conf", "81");
+    let story = Story::dark_on(cluster, |options| {
+        options.memory_mb = 1280;
+        options.probe.connect_only();
+    });
+    story.lab.power_on_all().expect("power");
+    story.serving(START);
+    story.settled();
+    desk.write(settings, &(desk.read(settings) + "max_connections = 50\n"));
+    let told = apply(&story);
+    assert!(told.code == 0 && told.text.contains("max_connections: in effect only after"));
+    let broken_code = ("app/mysite/wsgi.py", "def (", "SyntaxError");
+    let cases = [
+        (settings, "shared_buffers = 1gb", "invalid value for parameter \"shared_buffers\""),
+        (settings, "shared_preload_libraries = 'none'", "could not access file \"none\""),
+        (settings, "unix_socket_directories = '/none'", "/none is not a writable directory"),
+        (access, "host all all 10.0.0.0/8 scram", "invalid authentication method \"scram\""),
+        ("nginx/nginx.conf", "sendfile maybe;", "\"sendfile\" directive is not allowed here"),
+    ];
+    refuses(&story, &desk, &[cases, [broken_code; 5]].concat());
+    let limit = succeeds(&story, "postgresql", &["psql", "-Atc", "show max_connections"]);
+    assert_eq!(limit, "50\n");
+    story.measured();
+}
+
+#[test]
+#[ignore = "long"]
+fn files_that_mariadb_would_not_start_with_are_refused() {
+    let cluster = MARIADB.with(&[("# files = \"mariadb\"", "files = '../desks/my/files' #")]);
+    let (desk, file) = (Desk::new("my", cluster), "files/my.cnf");
+    copy_from_recipe(&desk, "mariadb-volume", "etc/mysql/my.cnf", file, "3306");
+    let story = Story::dark_on(cluster, sql::machines);
+    story.lab.power_on_all().expect("power");
+    story.serving(SLOW);
+    story.settled();
+    desk.write(file, &(desk.read(file) + "[mariadbd]\nmax_connections = 50\n"));
+    assert_eq!(apply(&story).code, 0);
+    let cases = [
+        (file, "max_conections = 5", "unknown variable 'max_conections=5'"),
+        (file, "innodb_buffer_pool_size = 1X", "Unknown suffix"),
+        (file, "character_set_server = utf9", "utf9"),
+        (file, "default_storage_engine = none", "Unknown/unsupported storage engine"),
+        (file, "sql_mode = strikt", "strikt"),
+    ];
+    refuses(&story, &desk, &cases);
+    story.measured();
+}
