@@ -70,6 +70,8 @@ fn probable_mistakes_get_a_warning() {
     for (old, new, message) in [
         ("[\"/data/wp-content\"]", "[\"/data/wp-contnet\"]", "is not durable"),
         ("durable =", "# durable =", "can lose the last uploads"),
+        ("probe =", &JOB.replace("\"php\"", "'php', '>>', 'log'"), "no shell runs a job"),
+        ("probe =", &format!("environment = {{ CRON_TZ = 'Asia/Tokyo' }}\n{JOB}"), "is in UTC"),
         (
             "probe =",
             "environment = { A = 'kodo-example-a' }\nprobe =",

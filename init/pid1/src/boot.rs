@@ -15,6 +15,7 @@ use kodo_node::Node;
 use kodo_node::fact::Class;
 use kodo_processes::balancer::ToBalancer;
 use kodo_processes::dev::{FromDev, ToDev};
+use kodo_processes::filter::{FromFilter, ToFilter};
 use kodo_processes::loader::{Boot, FromLoader};
 use kodo_processes::net::ToNet;
 use kodo_processes::{Process, spawn};
@@ -168,10 +169,13 @@ fn launch(process: Process) -> Result<Channel, String> {
 /// precedes bringing up any link, and a failure ends the boot.
 fn start_filter(rules: Vec<u8>, is_open: bool) -> Outcome<Channel> {
     let mut link = Link::new(launch(Process::Filter)?);
-    link.send(&kodo_processes::filter::ToFilter::Load { rules, is_open })?;
-    let failure: Option<String> = spawn::answer(Process::Filter, &mut link)
+    link.send(&ToFilter::Load { rules, is_open })?;
+    let answer = spawn::answer(Process::Filter, &mut link)
         .map_err(|why| format!("the filter helper fails: {why}"))?;
-    failure.map_or(Ok(Channel::from_fd(link.into_fd())), |why| Err(why.into()))
+    match answer {
+        FromFilter::Loaded(Some(why)) => Err(why.into()),
+        FromFilter::Loaded(None) | FromFilter::Tried(..) => Ok(Channel::from_fd(link.into_fd())),
+    }
 }
 
 /// Waits for the loader's result. Returns the settings, and the memory that the reader process

@@ -174,3 +174,32 @@ pub fn reset(addresses: &[IpAddr], patience: Duration) -> Result<()> {
         }
     })
 }
+
+#[cfg(test)]
+mod tests {
+    use std::io::{Read as _, Write as _};
+    use std::net::{TcpListener, TcpStream};
+
+    use super::*;
+
+    #[test]
+    fn request_right_after_an_answer_is_awaited_until_its_own_answer() {
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let (client, server) = (TcpStream::connect(address).unwrap(), listener.accept().unwrap().0);
+        let pass = |mut from: &TcpStream, mut to: &TcpStream| {
+            from.write_all(b"x").and_then(|()| to.read_exact(&mut [0])).unwrap();
+        };
+        let is_busy_later = || {
+            // Any connection counts as busy for a second.
+            std::thread::sleep(Duration::from_millis(1100));
+            has_requests(Duration::from_secs(5), |local| local == address).unwrap()
+        };
+        pass(&client, &server);
+        pass(&server, &client);
+        pass(&client, &server);
+        assert!(is_busy_later());
+        pass(&server, &client);
+        assert!(!is_busy_later());
+    }
+}

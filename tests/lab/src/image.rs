@@ -273,7 +273,7 @@ pub fn disk(cluster: Cluster, name: &'static str) -> PathBuf {
     disk_of(programs, cluster, name, SMALL_DISK)
 }
 
-/// The same with room for an application, and for a volume on the boot disk.
+/// The same with room for an application.
 pub fn large_disk(cluster: Cluster, name: &'static str) -> PathBuf {
     disk_of(programs, cluster, name, Sizes { total: Some(1 << 30), ..SMALL_DISK })
 }

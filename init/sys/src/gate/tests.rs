@@ -264,6 +264,22 @@ fn on_a_wire_a_vip_is_silent_from_its_deadline_on() {
 
 #[test]
 #[ignore = "needs root"]
+fn on_a_wire_a_deferred_port_of_a_vip_answers_no_new_client() {
+    on_a_wire(|gate, _, cable| {
+        let defer = |port| gate.defer(&[Deferred { port, users: [0; 2] }], &[cable.nic()]).unwrap();
+        assert_eq!(answers(cable, STATIC4, STATIC6), ALL, "no deferral");
+        let _other = defer(81);
+        assert_eq!(answers(cable, VIP4, VIP6), ALL, "another port");
+        let deferral = defer(80);
+        assert_eq!(answers(cable, VIP4, VIP6), ["ARP", "ping", "ND", "ping6"]);
+        assert_eq!(answers(cable, STATIC4, STATIC6), ALL, "no VIP");
+        drop(deferral);
+        assert_eq!(answers(cable, VIP4, VIP6), ALL, "over");
+    });
+}
+
+#[test]
+#[ignore = "needs root"]
 fn on_a_wire_nothing_leaves_from_a_closed_vip() {
     on_a_wire(|gate, deadlines, cable| {
         let _attached = gate.attach(cable.nic()).unwrap();

@@ -111,6 +111,11 @@ fn django_loses_no_request_to_planned_changes() {
         (options.disk_image, options.memory_mb) = (Some(old), 1280);
         options.probe.connect_only();
     });
+    for node in story.nodes() {
+        let disk =
+            std::fs::File::options().write(true).open(story.lab.disk(&node).expect("a disk"));
+        disk.and_then(|file| file.set_len(file.metadata()?.len() + (400 << 20))).expect("room");
+    }
     let host = Host::join(&story.lab, "lan", "clients", &["192.168.0.50/24"]);
     story.lab.power_on_all().expect("power");
     story.serving(START);

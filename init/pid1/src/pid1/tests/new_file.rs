@@ -199,6 +199,24 @@ fn new_pages_alone_are_served_at_once() {
 }
 
 #[test]
+fn check_that_ends_after_its_subject_was_removed_raises_no_fault() {
+    use kodo_api::Reason;
+
+    let mut bench = Bench::new();
+    let admin = bench.admin();
+    bench.pid1.set_fault(Reason::Bmc, "node2", Some("no answer"));
+    bench.pid1.set_fault(Reason::ServiceFailing, "web", Some("it exits"));
+    bench.turn();
+    let lists = core::iter::from_fn(|| next(&admin)).filter_map(|(message, _)| match message {
+        relay::FromNode::Faults(faults) => Some(faults),
+        _ => None,
+    });
+    let faults = lists.last().unwrap();
+    assert!(faults.iter().any(|fault| fault.reason == Reason::ServiceFailing));
+    assert!(!faults.iter().any(|fault| fault.reason == Reason::Bmc));
+}
+
+#[test]
 fn what_no_token_depends_on_leaves_the_api_alone() {
     let mut bench = Bench::new();
     let (sent, hash) = bench.sent(("split_brain", "drills = true\nsplit_brain"));
