@@ -12,6 +12,7 @@ use std::sync::{Arc, Once, OnceLock};
 use clap::Args;
 use itertools::Itertools as _;
 use kodo_config::cluster::{Cluster, NicRole, Node};
+use kodo_config::report::Needed;
 use kodo_config::secrets::OPERATOR_TOKEN;
 use kodo_host_tools::lab_token;
 
@@ -86,7 +87,7 @@ impl Access {
     /// Loads the cluster file without its secrets, on first use. The error is the parser's report.
     fn loaded(&self) -> Result<&Cluster, &String> {
         let load = || {
-            load_without_secrets(self.file())
+            load_without_secrets(self.file(), Needed::Nothing)
                 .map(|(cluster, ..)| cluster)
                 .map_err(|error| error.cause)
         };

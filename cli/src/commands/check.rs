@@ -4,6 +4,7 @@ use std::path::Path;
 
 use itertools::Itertools as _;
 use kodo_config::cluster::Origin;
+use kodo_config::report::Needed;
 use kodo_config::{Cluster, text, words};
 
 use crate::cluster::service_files;
@@ -28,7 +29,7 @@ pub(crate) fn run(path: &Path) -> Result<(), Error> {
 
 /// `kodo check --without-secrets FILE`: as [`run`], and lists the files that it did not read.
 pub(crate) fn run_without_secrets(path: &Path) -> Result<(), Error> {
-    let (cluster, remarks, mut unread) = load_without_secrets(path)?;
+    let (cluster, remarks, mut unread) = load_without_secrets(path, Needed::All)?;
     say(&remarks);
     say(&warnings_of_haproxy_files(path, &cluster));
     say(&warning_of_placeholders(path));

@@ -3,6 +3,7 @@
 use std::path::{Path, PathBuf};
 
 use clap::Args;
+use kodo_config::report::Needed;
 use kodo_config::{Change, Takes};
 
 use crate::cluster::access::Access;
@@ -10,7 +11,7 @@ use crate::cluster::service_files;
 use crate::commands::apply::report::{Difference, Report};
 use crate::commands::apply::{self, Apply, Mode};
 use crate::error::{DIFFERENT, DONE, Error};
-use crate::local::cluster_file::{DEFAULT_FILE, load_without_secrets, loaded, warnings};
+use crate::local::cluster_file::{DEFAULT_FILE, load_without_secrets, loaded_with, warnings};
 use crate::output::terminal::say;
 
 /// Arguments of `kodo diff`.
@@ -46,8 +47,8 @@ pub(crate) fn run(asked: &Diff, access: &Access) -> Result<u8, Error> {
 /// Prints the differences, and returns whether there are any. Fails if running nodes could not switch.
 fn of_files(old_path: &Path, new_path: &Path, asked: &Diff) -> Result<bool, Error> {
     let load = |path| match asked.without_secrets {
-        true => load_without_secrets(path).map(|(cluster, ..)| cluster),
-        false => loaded(path).map_err(Error::invalid_file),
+        true => load_without_secrets(path, Needed::Files).map(|(cluster, ..)| cluster),
+        false => loaded_with(path, Needed::Files).map_err(Error::invalid_file),
     };
     let (old, new) = (load(old_path)?, load(new_path)?);
     eprint!("{}", warnings(new_path, &new));

@@ -11,6 +11,7 @@ use clap::Args;
 use kodo_api::{self as api, Defect, Disk, HaltKind, NETWORK, Order};
 use kodo_config::Cluster;
 use kodo_config::cluster::TlsMode;
+use kodo_config::report::Needed;
 use kodo_config::words::and;
 use kodo_host_tools::{Tools, image};
 
@@ -22,7 +23,7 @@ use crate::commands::apply;
 use crate::commands::update::{self, Update};
 use crate::error::Error;
 use crate::local::api_certificates::Certificates;
-use crate::local::cluster_file::loaded;
+use crate::local::cluster_file::loaded_with;
 use crate::output::terminal::{agrees, say};
 use crate::wait;
 
@@ -57,7 +58,10 @@ struct File {
 
 impl File {
     fn read(path: &Path) -> Result<File, Error> {
-        Ok(File { path: path.into(), cluster: loaded(path).map_err(Error::invalid_file)? })
+        Ok(File {
+            path: path.into(),
+            cluster: loaded_with(path, Needed::All).map_err(Error::invalid_file)?,
+        })
     }
 
     /// Writes a copy of this file with `resizing = rule`, and loads it. The copy is in the same

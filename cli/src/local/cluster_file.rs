@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::io::{self, IsTerminal as _};
 use std::path::Path;
 
-use kodo_config::report::{Style, load, load_with};
+use kodo_config::report::{Needed, Style, load, load_with};
 use kodo_config::{Cluster, FileKind, Severity, secrets};
 pub(crate) use kodo_host_tools::DEFAULT_FILE;
 
@@ -15,6 +15,7 @@ use crate::error::Error;
 /// the secret files.
 pub(crate) fn load_without_secrets(
     path: &Path,
+    needed: Needed,
 ) -> Result<(Cluster, String, BTreeSet<String>), Error> {
     let unread = RefCell::new(BTreeSet::new());
     let loader = |secret, name: &str| {
@@ -24,14 +25,20 @@ pub(crate) fn load_without_secrets(
         unread.borrow_mut().insert(name.to_owned());
         secrets::stand_in(secret, name)
     };
-    let (cluster, remarks) =
-        load_with(path, style(io::stdout().is_terminal()), &loader).map_err(Error::invalid_file)?;
+    let (cluster, remarks) = load_with(path, style(io::stdout().is_terminal()), &loader, needed)
+        .map_err(Error::invalid_file)?;
     Ok((cluster, remarks, unread.take()))
 }
 
 /// Reads a cluster file with its secrets. The error shows the wrong lines.
 pub(crate) fn loaded(path: &Path) -> Result<Cluster, String> {
-    load(path, style(io::stderr().is_terminal())).map(|(cluster, _)| cluster)
+    loaded_with(path, Needed::Nothing)
+}
+
+/// The same for a command that needs the services' inputs.
+pub(crate) fn loaded_with(path: &Path, needed: Needed) -> Result<Cluster, String> {
+    let style = style(io::stderr().is_terminal());
+    load_with(path, style, &secrets::beside(path), needed).map(|(cluster, _)| cluster)
 }
 
 /// The warnings about a file, one line each.

@@ -30,6 +30,7 @@ use std::time::Duration;
 
 use itertools::Itertools as _;
 use kodo_api::{self as api, FileRead, Install, KeyStep, Order, Status};
+use kodo_config::report::Needed;
 use kodo_config::words::and;
 use kodo_config::{Bundle, Cluster, Update, secrets};
 use kodo_engine::Key;
@@ -52,7 +53,7 @@ use crate::cluster::nodes::{self, Node, Nodes};
 use crate::cluster::service_files::ServiceFiles;
 use crate::error::{Error, Kind};
 use crate::local::api_certificates::Certificates;
-use crate::local::cluster_file::{DEFAULT_FILE, loaded, warnings};
+use crate::local::cluster_file::{DEFAULT_FILE, loaded_with, warnings};
 use crate::output::terminal::{agrees, say};
 use crate::{interrupt, wait};
 
@@ -388,7 +389,7 @@ fn unchanged(error: Error) -> Error {
 /// certificates that expire soon. `is_lab` adapts the file to `kodo lab`, and renews nothing.
 fn read(path: &Path, renew: bool, lab: Option<&Lab>) -> Result<(Cluster, Bundle), Error> {
     // Prints errors with their lines, and makes the checks that only this host can make.
-    let cluster = loaded(path)?;
+    let cluster = loaded_with(path, Needed::Files)?;
     if let Some(certificates) = Certificates::of(&cluster, path).filter(|_| renew && lab.is_none())
     {
         say(&certificates.renew()?);

@@ -17,6 +17,7 @@ use clap::Args;
 use kodo_api::{self as api, ClusterRole, Disk, NETWORK};
 use kodo_config::Cluster;
 use kodo_config::cluster::TlsMode;
+use kodo_config::report::Needed;
 use kodo_config::words::and;
 use kodo_host_tools::{Tools, image};
 use serde::{Deserialize, Serialize};
@@ -30,7 +31,7 @@ use crate::commands::update::{self, Update};
 use crate::commands::{apply, certificate};
 use crate::error::Error;
 use crate::local::api_certificates::Certificates;
-use crate::local::cluster_file::{DEFAULT_FILE, loaded};
+use crate::local::cluster_file::{DEFAULT_FILE, loaded_with};
 use crate::output::terminal::{agrees, say};
 
 /// Arguments of `kodo rotate`.
@@ -93,7 +94,7 @@ struct Rotation<'a> {
 }
 
 pub(crate) fn run(asked: &Rotate, access: &Access, tools: &Tools) -> Result<(), Error> {
-    let cluster = loaded(&asked.file).map_err(Error::invalid_file)?;
+    let cluster = loaded_with(&asked.file, Needed::All).map_err(Error::invalid_file)?;
     let lock = File::open(&asked.file).map_err(Error::refused)?;
     if let Err(std::fs::TryLockError::WouldBlock) = lock.try_lock() {
         return Err(Error::refused("another `kodo rotate` is running for this file"));

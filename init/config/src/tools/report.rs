@@ -73,7 +73,18 @@ pub fn summary(items: &[Diagnostic]) -> String {
 /// # Errors
 /// The mistakes in the file, drawn and ready to print.
 pub fn load(path: &Path, style: Style) -> Result<(Cluster, String), String> {
-    load_with(path, style, &beside(path))
+    load_with(path, style, &beside(path), Needed::All)
+}
+
+/// What must exist of the services' inputs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Needed {
+    /// Nothing, for a command that only operates the nodes.
+    Nothing,
+    /// Their `files`.
+    Files,
+    /// Their container images and programs too.
+    All,
 }
 
 /// Like [`load`], with another source of secrets and recipes.
@@ -84,6 +95,7 @@ pub fn load_with(
     path: &Path,
     style: Style,
     loader: Loader<'_>,
+    needed: Needed,
 ) -> Result<(Cluster, String), String> {
     let name = path.display().to_string();
     let text = text::read(path).map_err(|why| {
@@ -94,7 +106,7 @@ pub fn load_with(
         format!("error: the cluster file {name} cannot be read: {why}\n{help}")
     })?;
     let read = Cluster::parse(&name, &text, loader).and_then(|mut cluster| {
-        let mut wrong = missing_files(&cluster, path, &text);
+        let mut wrong = missing_files(&cluster, path, &text, needed);
         match seccomp::filters(&cluster, &text, path) {
             Ok((_, remarks)) => cluster.notes.extend(remarks),
             Err(mistakes) => wrong.extend(mistakes),
@@ -114,11 +126,12 @@ pub fn load_with(
 }
 
 /// Reports services whose `files` or origin do not exist.
-fn missing_files(cluster: &Cluster, path: &Path, text: &str) -> Vec<Diagnostic> {
+fn missing_files(cluster: &Cluster, path: &Path, text: &str, needed: Needed) -> Vec<Diagnostic> {
     let name = path.display().to_string();
     let mut sink = Sink::new(&name, text);
     // A proxy's files are generated.
     let written = cluster.services.iter().filter(|service| service.proxies_of.is_none());
+    let written = written.filter(|_| needed >= Needed::Files);
     for (service, files) in written.filter_map(|service| Some((service, service.files.as_ref()?))) {
         let base = path.parent().unwrap_or(Path::new(""));
         let sources = service.layout().into_iter().flat_map(|layout| layout.places.values());
@@ -131,7 +144,7 @@ fn missing_files(cluster: &Cluster, path: &Path, text: &str) -> Vec<Diagnostic> 
                 .help("create it, or correct the path; it is relative to the cluster file");
         }
     }
-    for service in &cluster.services {
+    for service in cluster.services.iter().filter(|_| needed == Needed::All) {
         let ServiceKind::Root(root) = &service.kind else {
             continue;
         };

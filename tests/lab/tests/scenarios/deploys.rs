@@ -263,6 +263,7 @@ fn version_outlasts_an_older_image_a_new_disk_and_an_older_apply() {
     let serves = |version: &str| {
         for node in story.nodes() {
             assert_eq!(story.kodo(&["move", GROUP, &node]).code, 0);
+            story.served_by(&node, SLOW);
             assert_eq!(shop.version(&node), version, "{node}");
         }
     };
@@ -278,7 +279,7 @@ fn version_outlasts_an_older_image_a_new_disk_and_an_older_apply() {
     story.lab.power_on("node1").expect("power");
     shop.settled();
     serves("third");
-    assert!(story.kodo(&["status"]).text.contains("on node1, node2  deployed"));
+    assert!(story.kodo(&["status"]).text.contains("on node1, node2   deployed"));
 
     shop.build("slow");
     let mut slow = shop.start_apply();
@@ -292,7 +293,10 @@ fn version_outlasts_an_older_image_a_new_disk_and_an_older_apply() {
 
     std::fs::remove_file(shop.home.path().join("image.tar")).expect("a file");
     let file = shop.desk.file(&[], "");
-    assert_eq!(Desk::kodo(story, &["apply", "--yes", "--strict"], &file).code, 1);
+    for (words, code) in [(&["apply", "--yes"][..], 0), (&["apply", "--yes", "--strict"], 1)] {
+        let told = Desk::kodo(story, words, &file);
+        assert!(told.code == code && told.text.contains("web keeps its root file system"));
+    }
     assert_eq!(Desk::kodo(story, &["rollback", "web", "--yes", "--cluster"], &file).code, 0);
     shop.blackout();
     serves("third");
