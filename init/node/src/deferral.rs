@@ -39,6 +39,17 @@ impl Deferrals {
         self.deferred.remove(service);
     }
 
+    /// The service answers, but fails its health check. That may last for its whole `start_timeout`, so
+    /// its clients wait only a little longer.
+    pub(crate) fn handle_wrong_answer(&mut self, now: Now, service: ServiceIndex) {
+        let until = &mut self.until[usize::from(service.0)];
+        *until = (*until).min(now + limits::DRAIN);
+    }
+
+    pub(crate) fn is_draining(&self, service: ServiceIndex) -> bool {
+        self.draining.contains(service)
+    }
+
     pub(crate) fn handle_drained(&mut self, service: ServiceId) {
         self.draining.remove(ServiceIndex(service.0));
     }
@@ -75,15 +86,20 @@ impl Node {
         if group.is_none_or(|group| self.runs_elsewhere(group)) || !self.gate {
             return true;
         }
-        let Deferrals { deferred, draining, .. } = self.deferrals;
-        if !deferred.contains(service) {
+        if !self.deferrals.deferred.contains(service) {
             self.deferrals.begin(self.now, service);
-            if self.supervisor.state(service) == State::Running && !draining.contains(service) {
-                self.deferrals.draining.insert(service);
-                self.requests.ask(Action::Drain(id), self.now + limits::DRAIN);
-            }
+            self.await_requests(service);
         }
-        !self.deferrals.draining.contains(service)
+        !self.deferrals.is_draining(service)
+    }
+
+    /// Begins to wait until a service has answered its running requests.
+    pub(crate) fn await_requests(&mut self, service: ServiceIndex) {
+        if self.supervisor.state(service) == State::Running && !self.deferrals.is_draining(service)
+        {
+            self.deferrals.draining.insert(service);
+            self.requests.ask(Action::Drain(ServiceId(service.0)), self.now + limits::DRAIN);
+        }
     }
 
     /// Carries out the restarts that operators have ordered, and ends the deferrals that are over.

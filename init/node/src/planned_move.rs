@@ -271,9 +271,12 @@ impl Node {
                     .get(stop.group.index())
                     .is_some_and(|group| group.clones.is_some())
             {
+                if stop.moved_at.is_none() && self.gate {
+                    self.await_requests(ServiceIndex(service));
+                }
                 stop.moved_at.get_or_insert(self.now);
             }
-            if stop.due_at() <= self.now {
+            if self.stop_time(ServiceIndex(service), stop) <= self.now {
                 *unserved = Some(stop.group);
                 self.supervisor.stop(self.now, ServiceIndex(service));
             } else {
@@ -327,11 +330,14 @@ impl Node {
     pub(crate) fn planned_moves_deadline(&self) -> Option<Now> {
         let gates = &self.gates[..self.config.netstack.vips.count()];
         let shared = gates.iter().filter_map(|gate| gate.shared);
-        let stops = self.delayed_stops[..self.config.supervisor.services.len()]
-            .iter()
-            .flatten()
-            .map(|stop| stop.due_at());
+        let stops = (0..).zip(&self.delayed_stops[..self.config.supervisor.services.len()]);
+        let stops = stops.filter_map(|(n, stop)| Some(self.stop_time(ServiceIndex(n), (*stop)?)));
         shared.map(|(_, until)| until).chain(stops).min()
+    }
+
+    /// When a delayed stop is due. Running requests postpone it to its limit.
+    fn stop_time(&self, service: ServiceIndex, stop: DelayedStop) -> Now {
+        if self.deferrals.is_draining(service) { stop.until } else { stop.due_at() }
     }
 
     /// The next change to a gate.

@@ -107,6 +107,11 @@ impl Node {
             let text = format_args!("service {name}: health check failed: {error}");
             self.log.write(self.now, Class::WARN, text);
         }
+        if matches!(result, Err(ProbeError::Status(_) | ProbeError::Text))
+            && self.supervisor.state(index) != State::Running
+        {
+            self.deferrals.handle_wrong_answer(self.now, index);
+        }
         self.judge_check(ServiceId(index.0), result.map(drop));
         self.supervisor.handle_probed(self.now, index, probed);
         if let Ok(promotion) = result {

@@ -393,7 +393,7 @@ fn image_comparison_names_applied_certificates_and_tokens() {
         changes[..3],
         [
             "service web: certificate tls/site.pem: applied -> the image's",
-            "admin token ada: gone, was valid",
+            "admin token pipeline: gone, was valid",
             "admin token bob: new, valid",
         ]
     );

@@ -150,6 +150,28 @@ fn hot_standby_loses_no_request_to_good_or_bad_versions() {
 
 #[test]
 #[ignore = "long"]
+fn running_request_outlasts_a_move() {
+    use std::io::{Read as _, Write as _};
+
+    let story = Story::begin(&[]);
+    let host = Host::join(&story.lab, "lan", "client", &["192.168.0.51/24"]);
+    let connected = host.enter(|| std::net::TcpStream::connect("192.168.0.33:80"));
+    let (mut stream, (_, other)) = (connected.expect("a connection"), story.roles(SLOW));
+    stream.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");
+    stream.write_all(b"GET / HTTP/1.1\r\n").expect("the first line");
+    assert_eq!(story.kodo(&["move", GROUP, &other]).code, 0);
+    story.served_by(&other, SLOW);
+    // Longer than an idle service stays.
+    story.watch(Duration::from_secs(4));
+    stream.write_all(b"Host: lab.test\r\n\r\n").expect("the rest");
+    let mut status = [0; 12];
+    stream.read_exact(&mut status).expect("an answer");
+    assert_eq!(&status, b"HTTP/1.1 200");
+    story.measured();
+}
+
+#[test]
+#[ignore = "long"]
 fn large_container_changes_beside_a_running_database() {
     let cluster = DATABASE.serving(&[80]).with(&[
         ("[[vip]]", "[[service]]\nname = \"web\"\nCONTAINER\nprobe = { timeout = \"5s\", path = \"/\" }\n[[vip]]"),

@@ -203,17 +203,10 @@ fn check_that_ends_after_its_subject_was_removed_raises_no_fault() {
     use kodo_api::Reason;
 
     let mut bench = Bench::new();
-    let admin = bench.admin();
     bench.pid1.set_fault(Reason::Bmc, "node2", Some("no answer"));
     bench.pid1.set_fault(Reason::ServiceFailing, "web", Some("it exits"));
-    bench.turn();
-    let lists = core::iter::from_fn(|| next(&admin)).filter_map(|(message, _)| match message {
-        relay::FromNode::Faults(faults) => Some(faults),
-        _ => None,
-    });
-    let faults = lists.last().unwrap();
-    assert!(faults.iter().any(|fault| fault.reason == Reason::ServiceFailing));
-    assert!(!faults.iter().any(|fault| fault.reason == Reason::Bmc));
+    assert!(bench.pid1.faults.has(Reason::ServiceFailing, "web"));
+    assert!(!bench.pid1.faults.has(Reason::Bmc, "node2"));
 }
 
 #[test]
