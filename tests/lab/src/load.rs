@@ -168,7 +168,8 @@ impl Crowd {
 /// pings are under way that it always has one to answer, and so few that none is lost.
 pub fn saturate(client: &Host, to: Ipv4Addr) -> Running {
     const UNDER_WAY: usize = 128;
-    let pings = Pings::new(client, to);
+    // A fast host emulates the answer to an empty ping in less time than the lab needs to forward it.
+    let pings = Pings { padding: 1400, ..Pings::new(client, to) };
     let mut missing = UNDER_WAY;
     let step = move || {
         (0..missing).for_each(|_| pings.send());
@@ -182,6 +183,8 @@ pub fn saturate(client: &Host, to: Ipv4Addr) -> Running {
 pub struct Pings {
     socket: OwnedFd,
     to: SocketAddrV4,
+    /// The bytes of data in each.
+    padding: usize,
 }
 
 impl Pings {
@@ -190,11 +193,11 @@ impl Pings {
         let raw = || rustix::net::socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::ICMP));
         let (socket, to) = (client.enter(raw).expect("a raw socket"), SocketAddrV4::new(to, 0));
         sockopt::set_socket_timeout(&socket, Timeout::Recv, Some(GIVE_UP)).expect("a timeout");
-        Pings { socket, to }
+        Pings { socket, to, padding: 0 }
     }
 
     fn send(&self) {
-        let ping = [&[8, 0][..], &checksum(&[8, 0]), &[0; 4]].concat();
+        let ping = [&[8, 0][..], &checksum(&[8, 0]), &vec![0; 4 + self.padding]].concat();
         let _ = rustix::net::sendto(&self.socket, &ping, SendFlags::empty(), &self.to);
     }
 

@@ -154,7 +154,7 @@ fn running_request_outlasts_a_move() {
     use std::io::{Read as _, Write as _};
 
     let story = Story::begin(&[]);
-    let host = Host::join(&story.lab, "lan", "client", &["192.168.0.51/24"]);
+    let host = Host::join(&story.lab, "lan", "slow", &["192.168.0.51/24"]);
     let connected = host.enter(|| std::net::TcpStream::connect("192.168.0.33:80"));
     let (mut stream, (_, other)) = (connected.expect("a connection"), story.roles(SLOW));
     stream.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");

@@ -29,7 +29,7 @@ fn start(boot: &Path, name: &str, dir: &Path, first: bool, lan: &[String]) -> Ma
     };
     let console = dir.join(name).display().to_string();
     let mut qemu = Machine::qemu();
-    qemu.args(["-m", "96"])
+    qemu.args(["-m", "100"])
         .args(["-kernel", &beside(field("kernel")), "-initrd", &beside(field("initrd"))])
         .args(["-append", &field("append")])
         .args(["-serial", &format!("file:{console}")])

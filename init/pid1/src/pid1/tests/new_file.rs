@@ -202,7 +202,9 @@ fn new_pages_alone_are_served_at_once() {
 fn check_that_ends_after_its_subject_was_removed_raises_no_fault() {
     use kodo_api::Reason;
 
-    let mut bench = Bench::new();
+    let service =
+        "[[service]]\nname = 'web'\nkind = 'builtin'\n[[group]]\nname = 'www'\nmembers = ['web']";
+    let mut bench = Bench::of(&format!("{CLUSTER}{service}"), None);
     bench.pid1.set_fault(Reason::Bmc, "node2", Some("no answer"));
     bench.pid1.set_fault(Reason::ServiceFailing, "web", Some("it exits"));
     assert!(bench.pid1.faults.has(Reason::ServiceFailing, "web"));
