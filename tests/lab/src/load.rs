@@ -167,13 +167,17 @@ impl Crowd {
 /// Saturates the processor of the node that has an address, until the result is dropped: so many
 /// pings are under way that it always has one to answer, and so few that none is lost.
 pub fn saturate(client: &Host, to: Ipv4Addr) -> Running {
-    const UNDER_WAY: usize = 128;
-    // A fast host emulates the answer to an empty ping in less time than the lab needs to forward it.
-    let pings = Pings { padding: 1400, ..Pings::new(client, to) };
-    let mut missing = UNDER_WAY;
+    saturate_with(client, to, 128)
+}
+
+/// The same with this many pings under way. A faster host needs more of them.
+pub fn saturate_with(client: &Host, to: Ipv4Addr, under_way: usize) -> Running {
+    let pings = Pings::new(client, to);
+    sockopt::set_socket_recv_buffer_size_force(&pings.socket, under_way << 11).expect("a buffer");
+    let mut missing = under_way;
     let step = move || {
         (0..missing).for_each(|_| pings.send());
-        missing = if pings.await_reply() { 1 } else { UNDER_WAY };
+        missing = if pings.await_reply() { 1 } else { under_way };
     };
     Running::on(client, step)
 }
@@ -183,8 +187,6 @@ pub fn saturate(client: &Host, to: Ipv4Addr) -> Running {
 pub struct Pings {
     socket: OwnedFd,
     to: SocketAddrV4,
-    /// The bytes of data in each.
-    padding: usize,
 }
 
 impl Pings {
@@ -193,11 +195,11 @@ impl Pings {
         let raw = || rustix::net::socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::ICMP));
         let (socket, to) = (client.enter(raw).expect("a raw socket"), SocketAddrV4::new(to, 0));
         sockopt::set_socket_timeout(&socket, Timeout::Recv, Some(GIVE_UP)).expect("a timeout");
-        Pings { socket, to, padding: 0 }
+        Pings { socket, to }
     }
 
     fn send(&self) {
-        let ping = [&[8, 0][..], &checksum(&[8, 0]), &vec![0; 4 + self.padding]].concat();
+        let ping = [&[8, 0][..], &checksum(&[8, 0]), &[0; 4]].concat();
         let _ = rustix::net::sendto(&self.socket, &ping, SendFlags::empty(), &self.to);
     }
 

@@ -8,7 +8,7 @@ use std::process::Stdio;
 use std::time::{Duration, Instant};
 
 use kodo_tests_lab::hosts::{self, Daemon, Host};
-use kodo_tests_lab::load::{Crowd, Requests, saturate};
+use kodo_tests_lab::load::{Crowd, Requests, saturate, saturate_with};
 use kodo_tests_lab::sabotage::{self, SPINS, STOPS};
 use kodo_tests_lab::site::{Monitor, WEBHOOK, curl};
 use kodo_tests_lab::{Cluster, Desk, GROUP, PAIR, PROXY, Story};
@@ -145,10 +145,13 @@ impl Day {
         story.watch(self.phase);
 
         let times = ["kodo_cpu_seconds_total{mode=\"idle\"}", "kodo_uptime_seconds"];
-        let flood = saturate(client, VIP);
-        // The flood goes on until it has saturated the node for a whole phase. It has gaps while
+        let (mut flood, mut under_way) = (None, 128);
+        // The flood grows until it has saturated the node for a whole phase. It has gaps while
         // the machine that runs the lab has no processor for its sender.
         story.waits("a saturated processor", 2 * SOON, |_| {
+            drop(flood.take());
+            flood = Some(saturate_with(client, VIP, under_way));
+            under_way = (under_way + 128).min(768);
             let [idle, uptime] = monitor.metrics(node, times);
             story.watch(self.phase);
             let [idle_now, uptime_now] = monitor.metrics(node, times);
