@@ -125,14 +125,7 @@ impl Node {
     /// progress.
     pub(crate) fn advance_restart(&mut self) -> bool {
         let Some(mut restart) = self.restarts.current.take() else { return self.begin_restart() };
-        let has_left = |service: &ServiceIndex| {
-            matches!(
-                self.supervisor.state(*service),
-                State::Stopping | State::Stopped | State::StopFailed
-            )
-        };
-        let is_left = restart.hold.services().iter().any(has_left);
-        let group = self.group_of(restart.member).filter(|_| !is_left);
+        let group = self.group_of(restart.member).filter(|_| !self.has_stopped_service(&restart));
         let Some(next) = group.and_then(|group| self.next_phase(&mut restart, group)) else {
             self.end_restart(restart);
             return true;
@@ -173,6 +166,9 @@ impl Node {
                 Some(group) if !self.is_managed(group) || self.has_hold(group) => {}
                 Some(group) => {
                     let mut restart = self.plan_restart(group);
+                    if self.has_stopped_service(&restart) {
+                        continue;
+                    }
                     let earlier = self
                         .engine
                         .runs_on(group)
@@ -188,6 +184,16 @@ impl Node {
             }
         }
         false
+    }
+
+    /// Whether the engine stops a service of the restart, or has not started it.
+    fn has_stopped_service(&self, restart: &Restart) -> bool {
+        restart.hold.services().iter().any(|service| {
+            let resource = self.service_resource(ServiceId(service.0));
+            let state = self.supervisor.state(*service);
+            self.engine.resource(resource) == RunState::Stopping
+                || matches!(state, State::Stopping | State::Stopped | State::StopFailed)
+        })
     }
 
     fn plan_restart(&self, group: GroupId) -> Restart {

@@ -198,6 +198,8 @@ pub(crate) struct Trial {
     /// The services of the present attempt, and those of them that have yet to pass a health check.
     watched: ServiceSet,
     unproven: ServiceSet,
+    /// The services that were watched when the rollback began. Until it ends, they start with the update.
+    withdrawn: ServiceSet,
     /// The latest [`Caveat`], and the routes without a server before the attempt.
     caveat: Caveat,
     unserved: u32,
@@ -242,7 +244,7 @@ impl Trial {
         if self.is_undone() {
             self.exposed.remove(service);
             self.started.remove(service);
-        } else if self.exposed.contains(service) || self.watched.contains(service) {
+        } else if [self.exposed, self.watched, self.withdrawn].iter().any(|set| set.contains(service)) {
             self.exposed.insert(service);
             self.started.insert(service);
         }
@@ -546,6 +548,7 @@ impl Node {
         }
         self.trial.attempts = Default::default();
         let watched = mem::take(&mut self.trial.watched);
+        self.trial.withdrawn.extend(watched.iter());
         self.supervisor.adopt(self.now, &self.config.supervisor, 0);
         self.reverse_restart(watched, self.trial.started);
         let token = self.requests.token();
@@ -556,6 +559,7 @@ impl Node {
     /// The files of the active update are back. A service that has started or failed with others restarts.
     fn end_undo(&mut self) {
         self.trial.undoing = None;
+        self.trial.withdrawn = ServiceSet::default();
         for service in self.trial.exposed.iter() {
             let is_stopped = self.supervisor.state(service) == State::Stopped;
             let restarts = self.trial.started.contains(service)

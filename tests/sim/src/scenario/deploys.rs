@@ -4,6 +4,7 @@
 
 use super::draft::{Draft, secs};
 use super::{Scenario, data, expect};
+use crate::clock::At;
 use crate::plan::{Cut, DeployPlan, Flaw, GroupPlan};
 
 /// More steps than any deploy has.
@@ -46,7 +47,21 @@ pub(super) const DEPLOY: Scenario = Scenario {
     },
 };
 
+/// Adds a sound deploy that begins before `latest`. Other faults may keep it from succeeding.
+pub(super) fn amid_faults(draft: &mut Draft, latest: At) {
+    let step = u32::try_from(draft.rng.range(1, STEPS * 2)).unwrap_or(1);
+    let deploy = DeployPlan {
+        at: draft.rng.time(latest / 2, latest),
+        restarts: draft.rng.chance(500),
+        has_settings: draft.rng.chance(300),
+        flaw: None,
+        cut: Some((step, Cut::Command)),
+    };
+    draft.plan.deploy = Some(deploy);
+    draft.plan.healed = deploy.at + secs(180);
+}
+
 /// A time at which the replicas are in sync too.
-fn moment(draft: &mut Draft) -> crate::clock::At {
+fn moment(draft: &mut Draft) -> At {
     draft.moment() + secs(15)
 }

@@ -86,6 +86,9 @@ pub(super) const RANDOM: Scenario = Scenario {
         draft.plan.endures = (lasting > 0).then(|| longest_cycle(draft, &timing)).or(recurs);
         draft.plan.calm = timing.deadtime * 2;
         draft.plan.patience = Some(ms(500));
+        if draft.plan.endures.is_none() && draft.rng.chance(100) {
+            super::deploys::amid_faults(draft, at);
+        }
     },
     judge: |plan, facts, _| super::policy::rules_held(plan, facts),
 };

@@ -130,3 +130,32 @@ fn ignored_signal_is_reported_and_requests_do_not_extend_its_wait() {
         assert_eq!(reloader.handle_attempt(now, Some(Readiness::Ignores)), now == LIMIT);
     }
 }
+
+#[test]
+fn handler_is_awaited_only_if_there_was_one_and_not_after_a_stop() {
+    let mut reloader = Reloader::default();
+    for (needs, found) in [
+        (Readiness::NoHandler, Readiness::NoHandler),
+        (Readiness::NoHandler, Readiness::Handles),
+        (Readiness::Handles, Readiness::NoHandler),
+    ] {
+        reloader.handle_request(START);
+        assert_eq!(reloader.poll(START), Some(needs));
+        reloader.handle_attempt(START, Some(found));
+    }
+    reloader.handle_stop();
+    assert_eq!(reloader.poll(LIMIT), None);
+}
+
+#[test]
+fn process_that_starts_with_the_new_files_gets_no_signal() {
+    let mut reloader = Reloader::default();
+    reloader.handle_start(START);
+    reloader.handle_stop();
+    reloader.handle_request(START);
+    assert!(reloader.poll(START).is_some());
+    reloader.handle_attempt(START, None);
+    reloader.handle_start(LIMIT);
+    reloader.handle_check(LIMIT, true);
+    assert_eq!(reloader.poll(LIMIT), None);
+}
