@@ -14,6 +14,8 @@ use std::sync::Arc;
 
 /// Most symbolic links followed for one path; the kernel has the same limit.
 const LINKS_MAX: usize = 40;
+/// Bytes of the kernel's inode, directory entry and page index for one entry.
+const ENTRY_MEMORY: u64 = 1400;
 
 /// The kind and content of an entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -241,9 +243,9 @@ impl Tree {
         self.size_in_blocks_of(1)
     }
 
-    /// Bytes that all files occupy in a node's memory, where each file takes whole pages.
+    /// Bytes that all entries occupy in a node's memory, where each file takes whole pages.
     pub(crate) fn resident_size(&self) -> u64 {
-        self.size_in_blocks_of(4096)
+        self.size_in_blocks_of(4096) + ENTRY_MEMORY * self.entries.len() as u64
     }
 
     /// Bytes of all files, each rounded up to a multiple of `block`. Hard links count once.
@@ -395,7 +397,10 @@ mod tests {
         let entry = tree.get("b").expect("b").clone();
         tree.insert("a", entry.clone());
         tree.insert("c", entry);
-        assert_eq!((tree.size(), tree.resident_size()), (7, 4096));
+        assert_eq!(
+            (tree.size(), tree.resident_size()),
+            (7, 4096 + ENTRY_MEMORY * tree.entries().count() as u64)
+        );
         let sizes: Vec<_> = listing(&tree.to_cpio().expect("archive"))
             .into_iter()
             .map(|(name, _, size)| (name, size))

@@ -184,6 +184,7 @@ pub(crate) fn append(node: Option<&str>, image: &Image, starts_others: bool) -> 
             .all(|word| !word.starts_with("lockdown="))
             .then_some("lockdown=integrity"),
         Some(PREEMPTION),
+        Some(crate::memory::PARAMETER),
         starts_others.then_some("retain_initrd"),
     ];
     words

@@ -24,6 +24,7 @@ use crate::file::File;
 use crate::hex::hex;
 use crate::kernel::{self, Kernel};
 use crate::manifest::Contents;
+use crate::memory::Minimum;
 use crate::modules::{Library, MANIFEST, Manifest};
 use crate::plan::{KEYS, Machine, Plan};
 use crate::private::{remove, write_private};
@@ -41,16 +42,10 @@ const QUICK_LEVEL: i32 = 1;
 /// Size limit of the image without kernel modules, in bytes.
 const NODE_BUDGET: u64 = 8_000_000;
 
-const UNPACKED: &str = "  unpacked, in the node's RAM";
+/// The most bytes of an initramfs that GRUB loads on a BIOS: it must fit between the kernel and 896 MiB.
+const BIOS_LIMIT: u64 = 840_000_000;
 
-/// Memory that the kernel and PID 1 use, in bytes.
-const KERNEL_MEMORY: u64 = 64_000_000;
-/// The same with the kernel that is compiled with our own options.
-const TUNED_MEMORY: u64 = 40_000_000;
-/// Memory that UEFI firmware keeps for itself while it loads an image, in bytes.
-const UEFI_MEMORY: u64 = 48_000_000;
-/// Copies of an image that UEFI holds besides the kernel's: GRUB's, the loaded program, the stub's.
-const UEFI_COPIES: u64 = 3;
+const UNPACKED: &str = "  unpacked, in the node's RAM";
 
 /// A build request.
 #[derive(Clone, Debug)]
@@ -99,6 +94,8 @@ pub struct Built {
     pub report: Vec<Line>,
     /// The least memory of a node, in bytes.
     pub memory: u64,
+    /// The same if it boots the initramfs that is not compressed, as the lab does.
+    pub lab_memory: u64,
     /// What a node needs to boot from `kodo.img`, if that was built.
     pub disk: Option<DiskRequirements>,
     /// A sentence for each configuration, or part of one, that was not tested.
@@ -110,10 +107,8 @@ pub struct Built {
 pub struct DiskRequirements {
     /// The size of the disk.
     pub size: u64,
-    /// The memory for a boot by BIOS.
-    pub bios_memory: u64,
-    /// The memory for a boot by UEFI.
-    pub uefi_memory: u64,
+    /// The memory for each way to boot.
+    pub memory: Minimum,
 }
 
 /// Builds the image into `request.out`.
@@ -243,13 +238,24 @@ fn assemble(
     let list = Contents::of(&kernel, &listed, &roots);
     write_json(&out(name::MANIFEST), &list)?;
     warn_of_lacks(request, &lacks, progress);
+    let bytes = |part: &Vec<u8>| part.len() as u64;
     let write = |disk: &Disk| {
         let first = on_disk_packed.as_ref().unwrap_or(&packed[0]);
+        let size = size - bytes(&packed[0]) + bytes(first);
+        let memory = Minimum::of(&request.kernel, &kernel, size, &listed);
+        if size > BIOS_LIMIT {
+            let [size, limit] = [size, BIOS_LIMIT].map(crate::report::size);
+            progress.note(&format!(
+                "kodo.img boots only by UEFI: its compressed files have {size}, and a BIOS can load {limit}"
+            ));
+        }
         let initrd = [&[first.clone()][..], &packed[1..]].concat();
         let served = initrd.len() - usize::from(keys.is_some());
         let served = joined(&initrd[..served]);
         let initrds = (&*joined(&initrd), &*served);
-        disk.write(&request.out, initrds, &request.plan, repository, progress)
+        let size =
+            disk.write(&request.out, initrds, memory, &request.plan, repository, progress)?;
+        Ok::<_, Error>(DiskRequirements { size, memory })
     };
     let disk = request.disk.as_ref().map(write).transpose()?;
     let lock = repository.used();
@@ -261,7 +267,6 @@ fn assemble(
     // Written last: if this file exists, the others are complete.
     write_loaders(&request.plan, pvh.as_ref(), &request.out)?;
 
-    let bytes = |part: &Vec<u8>| part.len() as u64;
     let bzimage = std::fs::metadata(kernel.bzimage()).map_or(0, |meta| meta.len());
     // The operator's pages and lists of files do not count against the budget.
     let is_own = |file: &&File| {
@@ -293,25 +298,11 @@ fn assemble(
         report.push(Line::new(UNPACKED, tree.size()));
     }
     report.extend(microcode.as_ref().map(|tree| Line::new("CPU microcode", tree.size())));
-    let kernel_memory = match request.kernel {
-        kernel::Source::Tuned => TUNED_MEMORY,
-        kernel::Source::Apt | kernel::Source::Deb(_) => KERNEL_MEMORY,
-    };
-    // The kernel unpacks into a file system that may use half of the memory, and keeps the packed
-    // form until it is done. With less memory, files at the end are missing (`Initramfs unpacking
-    // failed`).
-    let least = |packed: u64, trees: &[&Tree]| {
-        kernel_memory + packed + 2 * trees.iter().map(|tree| tree.resident_size()).sum::<u64>()
-    };
-    let memory = least(size, &trees);
+    let memory = Minimum::of(&request.kernel, &kernel, size, &trees).bios;
     report.push(Line::new("minimum memory, booted from boot.json", memory));
-    let disk = disk.zip(on_disk_packed.as_ref()).map(|(disk_size, first)| {
-        let size = size - bytes(&packed[0]) + bytes(first);
-        let bios_memory = least(size, &listed);
-        let uefi_memory = bios_memory + UEFI_MEMORY + UEFI_COPIES * (bzimage + size);
-        DiskRequirements { size: disk_size, bios_memory, uefi_memory }
-    });
-    Ok(Built { boot: out(name::BOOT), report, memory, disk, untested })
+    let plain_size = plain.iter().map(bytes).sum();
+    let lab_memory = Minimum::of(&request.kernel, &kernel, plain_size, &trees).bios;
+    Ok(Built { boot: out(name::BOOT), report, memory, lab_memory, disk, untested })
 }
 
 /// Checks the watchdog's driver and the module parameters of the cluster file against the kernel.

@@ -27,6 +27,7 @@ pub mod initramfs;
 pub mod kernel;
 mod limits;
 mod manifest;
+pub mod memory;
 mod microcode;
 mod modinfo;
 pub mod modules;

@@ -159,7 +159,7 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
 fn requirements(built: &Built) -> String {
     let memory = |sizes| format!("Minimum memory: {sizes}, plus what the services use");
     let Some(disk) = &built.disk else { return memory(report::size(built.memory)) };
-    let [bios, uefi, size] = [disk.bios_memory, disk.uefi_memory, disk.size].map(report::size);
+    let [bios, uefi, size] = [disk.memory.bios, disk.memory.uefi, disk.size].map(report::size);
     format!("{}\nMinimum disk size: {size}", memory(format!("{bios} with BIOS, {uefi} with UEFI")))
 }
 

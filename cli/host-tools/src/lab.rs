@@ -211,11 +211,10 @@ fn start(
             let built = image::build(&cluster, text, &home.join("image"), tools, |request| {
                 (request.kernel, request.packs_quickly) = (source, true);
             })?;
-            (built.boot, Some(cluster), built.memory)
+            (built.boot, Some(cluster), built.lab_memory)
         }
     };
-    // Add 50 % to the minimum memory: for the services, and because the lab boots the image
-    // unpacked.
+    // Add 50 % to the minimum memory, for the services.
     let enough = u32::try_from((least + least / 2) >> 20)?.max(Options::default().memory_mb);
     if let Some(memory) = args.machines.memory.filter(|memory| u64::from(*memory) << 20 < least) {
         eprintln!(

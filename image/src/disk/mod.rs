@@ -38,6 +38,7 @@ use crate::artefact::name;
 use crate::cache::{Cache, make_directory, read};
 use crate::error::{Error, Result};
 use crate::hex::hex;
+use crate::memory::{self, Minimum};
 use crate::plan::Plan;
 use crate::private::{create_private, remove, write_private};
 use crate::progress::Progress;
@@ -74,6 +75,7 @@ impl Disk {
         &self,
         out: &Path,
         (initrd, served): (&[u8], &[u8]),
+        memory: Minimum,
         plan: &Plan,
         repository: &Repository,
         progress: &mut dyn Progress,
@@ -85,7 +87,8 @@ impl Disk {
         let kernel = read(&out.join(name::KERNEL))?;
         let digest = Sha256::new().chain_update(&kernel).chain_update(initrd);
         let image = &hex(&digest.finalize())[..16];
-        let (initrd, served) = (&named(initrd, image)?, named(served, image)?);
+        let (initrd, served) =
+            (&described(initrd, image, memory)?, described(served, image, memory)?);
         let append = format!("{} {PARAMETER}={image}", plan.append(None));
         let uki = uki::join(&loaders.stub, &append, &kernel, initrd)?;
         let bios = uki.bios(&append);
@@ -213,11 +216,13 @@ pub fn served(
     ])
 }
 
-/// Appends an archive to `initrd`, with one file that contains the image's name.
-fn named(initrd: &[u8], image: &str) -> Result<Vec<u8>> {
+/// Appends an archive to `initrd`, with the image's name and its minimum memory.
+fn described(initrd: &[u8], image: &str, memory: Minimum) -> Result<Vec<u8>> {
     let mut tree = Tree::default();
     tree.directory("etc/kodo", 0o700);
     tree.file(kodo_settings::image::NAME.trim_start_matches('/'), 0o600, image.into(), "kodo.img");
+    let memory = serde_json::to_vec(&memory).map_err(|error| Error::new(error.to_string()))?;
+    tree.file(memory::FILE, 0o600, memory, "kodo.img");
     Ok([initrd, &pack(&tree.to_cpio()?, 1)?].concat())
 }
 

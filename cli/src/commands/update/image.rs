@@ -10,11 +10,14 @@ use std::io::{self, Read, Seek as _, SeekFrom};
 use std::net::{IpAddr, SocketAddr};
 use std::path::Path;
 
+use kodo_api::{Machine, Status};
 use kodo_config::FileKind;
 use kodo_config::cluster::Network;
 use kodo_config::secrets::{self, parse_keys};
 use kodo_engine::Key;
 use kodo_image::initramfs::{self, Files};
+use kodo_image::memory::{self, Minimum};
+use kodo_image::report::size;
 use kodo_sealed::slot::{Incoming, Label, PAGE, PLACE, signer};
 use serde::Deserialize;
 use serde::de::IgnoredAny;
@@ -38,6 +41,8 @@ pub(crate) struct Image {
     pub(super) warnings: String,
     /// The number of groups in its file; `None` if its release works only with few.
     pub(super) groups: Option<usize>,
+    /// The memory that it needs. Images of older releases do not have the figure.
+    memory: Option<Minimum>,
     /// The networks from which it can be reached; empty for all.
     admin_from: Vec<Network>,
     /// The addresses of each node's API.
@@ -123,9 +128,40 @@ impl Image {
             configuration,
             warnings,
             groups,
+            memory: files.get(memory::FILE).and_then(|json| serde_json::from_slice(json).ok()),
             admin_from,
             addresses: addresses.collect(),
         })
+    }
+
+    /// Refuses a node that has too little memory to boot the image.
+    pub(super) fn check_memory(&self, status: &Status, machine: &Machine) -> Result<(), Error> {
+        let Some((minimum, slots)) = self.memory.zip(status.image.as_ref()) else { return Ok(()) };
+        let is_uefi = slots.uefi == Some(true);
+        let needed = if is_uefi { minimum.uefi } else { minimum.bios };
+        let installed =
+            memory::installed(machine.memory_total + slots.retained, slots.uefi != Some(false));
+        if installed >= needed {
+            if slots.uefi.is_none() && installed < minimum.uefi {
+                eprintln!(
+                    "warning: {} has at most {} of memory. If it boots by UEFI, the image needs {}, and the node will return to its old image",
+                    status.node,
+                    size(installed),
+                    size(minimum.uefi),
+                );
+            }
+            return Ok(());
+        }
+        let firmware = if is_uefi { "UEFI" } else { "BIOS" };
+        let error = Error::refused(format!(
+            "the image needs {} of memory to boot by {firmware}, and {} has at most {}, so nothing was changed",
+            size(needed),
+            status.node,
+            size(installed),
+        ));
+        Err(error.hint(
+            "add memory, or make the image smaller: `kodo image` prints the size of each service",
+        ))
     }
 
     /// Returns this host's source address towards `node` if the image's `admin_from` excludes it,
@@ -254,6 +290,7 @@ mod tests {
         let node: NodeTable = toml::from_str(text).unwrap();
         let addresses = BTreeMap::from([(node.name.clone(), node.addresses(5580))]);
         let image = Image {
+            memory: None,
             admin_from: Vec::new(),
             configuration: None,
             warnings: String::new(),

@@ -121,6 +121,14 @@ pub(crate) fn in_order(asked: &Update, nodes: Vec<Authority>, login: &Login) -> 
         Some(groups) => many_groups::allow(groups, &statuses, false),
         None => many_groups::allow_old_image(&statuses),
     }?;
+    for peer in &peers {
+        // Older releases do not report their machine.
+        if let Some(status) = &peer.status
+            && let Ok(machine) = peer.client(login).get(api::MACHINE)
+        {
+            upgrade.image.check_memory(status, &machine)?;
+        }
+    }
     say(&upgrade.forecast(&peers));
     upgrade.protect_deploys(asked, path, &statuses)?;
     loop {

@@ -29,6 +29,12 @@ pub struct Slots {
     pub image: String,
     /// The partition that holds the image, or [`NETWORK`]; empty until the node has found its disk.
     pub slot: String,
+    /// Whether the machine has booted by UEFI; absent from an older node.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub uefi: Option<bool>,
+    /// Bytes of the packed image that it keeps in memory to boot other nodes. The machine's total lacks them.
+    #[serde(default)]
+    pub retained: u64,
     /// Progress of a new image. Unknown while `slot` is empty.
     pub trial: Trial,
     /// Whether the node takes sealed uploads and [`IMAGE_REBOOT`]; false from an older node.

@@ -122,6 +122,8 @@ impl Pid1 {
         Some(Slots {
             image,
             slot: state.slot,
+            uefi: Some(std::path::Path::new(kodo_sys::efi::DIRECTORY).exists()),
+            retained: std::fs::metadata(kodo_processes::spawn::BOOTED).map_or(0, |file| file.len()),
             trial: state.trial,
             guarded: true,
             upload_id: Some(self.upload_id()),

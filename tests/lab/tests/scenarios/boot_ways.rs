@@ -53,7 +53,7 @@ const WAYS: [Way; 12] = [
     (Uefi, Node, "", "Server IP address is 192.168.0.19"),
 ];
 
-fn attach_disk<'a>(qemu: &'a mut Command, image: &Path) -> &'a mut Command {
+pub(crate) fn attach_disk<'a>(qemu: &'a mut Command, image: &Path) -> &'a mut Command {
     let drive = format!("if=none,id=disk,format=raw,snapshot=on,file={}", image.display());
     qemu.args(["-drive", &drive, "-device", "virtio-blk-pci,drive=disk,bootindex=0"])
 }

@@ -1,18 +1,17 @@
-//! What a real server needs from the image: drivers that load, a power button, enough memory.
+//! What a real server needs from the image: drivers that load, and a power button.
 //!
 //! Concerns: `image/src/modules` `image/src/firmware` `helpers/dev` `image/src/kernel`
 
-use std::process::Command;
 use std::time::Duration;
 
 use kodo_image::modules::MANIFEST;
 use kodo_tests_lab::scripted::Scripted;
-use kodo_tests_lab::{PAIR, Story, Variant, alone, boot_json, command, disk};
+use kodo_tests_lab::{PAIR, Story, Variant, alone, disk};
 use serde_json::{Value, json};
 
 use crate::bare::{Machine, until};
 use crate::firmware::Firmware;
-use crate::media::{DISK, Place};
+use crate::media::Place;
 
 const SOON: Duration = Duration::from_secs(15);
 
@@ -57,24 +56,6 @@ fn power_button_hands_over_and_powers_off() {
     });
     println!("power button: outage {:?}", story.outage(before));
     story.end();
-}
-
-#[test]
-#[ignore = "long"]
-fn disk_image_serves_with_the_printed_minimum_memory() {
-    let out = tempfile::tempdir().expect("a directory");
-    let mut image = Command::new(command());
-    image.arg("image").arg("--cluster").arg(boot_json(PAIR).with_file_name("cluster.toml"));
-    let built = image.arg("--out").arg(out.path()).output().expect("the command runs");
-    assert!(built.status.success(), "{built:?}");
-    let report = String::from_utf8(built.stdout).expect("text");
-    for (firmware, name) in [(Firmware::Bios, "MB with BIOS"), (Firmware::Uefi, "MB with UEFI")] {
-        let (before, _) = report.split_once(name).expect("a line for this firmware");
-        let megabytes: f64 = before.split_whitespace().last().expect("a size").parse().expect("MB");
-        let mebibytes = format!("{:.0}", megabytes * 1e6 / f64::from(1 << 20));
-        let place = Place::new(&format!("memory-{mebibytes}"));
-        place.answers(Machine::start(place.machine(firmware, DISK).args(["-m", &mebibytes])));
-    }
 }
 
 /// A node with many devices. Its state partition and its slots are on the SD card.

@@ -36,6 +36,7 @@ mod isolation;
 mod large_bodies;
 mod matrix;
 mod media;
+mod minimum_memory;
 mod monitoring;
 mod namespaces;
 mod nat;
