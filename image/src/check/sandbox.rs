@@ -44,6 +44,10 @@ impl Command<'_> {
         let entries = root.entries().filter_map(|(path, entry)| seen_by(&identity, path, entry));
         let mut environment = self.launch.environment.clone();
         environment.push(format!("KODO_NODE={}", self.node));
+        // The share of a small node.
+        environment.extend(
+            ["KODO_MEMORY_MB=128", "KODO_PROCESSORS=1", "KODO_WORKERS=4"].map(str::to_owned),
+        );
         let common = seccomp::compile(seccomp::COMMON)?;
         // A working directory on the volume exists only on a node.
         let directory =

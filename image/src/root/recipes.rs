@@ -44,8 +44,8 @@ const READY: &[Overlay] = overlay! {
     "postgresql": "etc/passwd", "etc/postgresql/pg_hba.conf", "etc/postgresql/postgresql.conf",
         "usr/lib/ocf/resource.d/kodo/postgresql";
     "postgresql-volume": "etc/passwd", "etc/postgresql/pg_hba.conf", "etc/postgresql/postgresql.conf",
-        "usr/bin/check-configuration", "usr/bin/check-database", "usr/bin/postgres", "usr/bin/prepare-database",
-        "usr/local/bin/psql";
+        "usr/bin/check-configuration", "usr/bin/check-database", "usr/bin/choose-sizes", "usr/bin/postgres",
+        "usr/bin/prepare-database", "usr/local/bin/psql";
     "python": "app/gunicorn.conf.py", "app/wsgi.py", "usr/bin/gunicorn";
     "unbound": "etc/unbound/unbound.conf", "usr/bin/run-unbound";
 };

@@ -25,7 +25,7 @@ use kodo_processes::fence::FencedNode;
 use kodo_processes::plan::{Duties, Plan};
 use kodo_processes::probe::{ProbeConfig, Target};
 use kodo_processes::sizes::Sizes;
-use kodo_processes::svc::{RootSetup, ServiceSetup};
+use kodo_processes::svc::{APPLICATION_WEIGHT, RootSetup, ServiceSetup};
 use kodo_sealed::slot::{Uploads, signer};
 use kodo_settings::backup::Task;
 use kodo_web_server::role::InstanceRole;
@@ -164,6 +164,7 @@ fn service(
         open_files: service.open_files.unwrap_or_else(|| Sizes::of_this_machine().open_files()),
         node: node.name.clone(),
         bounds: service.bounds,
+        weight: weight(cluster, node, service),
         stop_signal: service.stop_signal,
         reload_signal: service.reload_signal,
         before_stop: Vec::new(),
@@ -177,6 +178,21 @@ fn service(
         ServiceKind::Root(root) => rooted(cluster, service, root, starts, common)
             .map(|setup| if service.proxies_of.is_some() { proxy::service(setup) } else { setup })
             .map_err(|why| format!("service {}: {why}", service.name)),
+    }
+}
+
+/// See [`ServiceSetup::weight`].
+fn weight(cluster: &Cluster, node: &Node, service: &Service) -> u8 {
+    let position = cluster.nodes.iter().position(|other| other.name == node.name);
+    let groups = cluster.groups.iter().filter(|group| position.is_some_and(|at| group.may_run(at)));
+    let mut services =
+        groups.flat_map(|group| &group.members).filter_map(|member| member.service());
+    if !services.any(|at| cluster.services[at].name == service.name) {
+        0
+    } else if service.is_deployable() && service.backup.is_none() {
+        APPLICATION_WEIGHT
+    } else {
+        1
     }
 }
 

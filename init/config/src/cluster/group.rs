@@ -67,7 +67,8 @@ pub enum Member {
 
 impl Member {
     /// The position among the services, if the member is one.
-    pub(crate) fn service(self) -> Option<usize> {
+    #[must_use]
+    pub fn service(self) -> Option<usize> {
         match self {
             Self::Service(at) => Some(at),
             Self::Vip(_) | Self::Volume(_) => None,

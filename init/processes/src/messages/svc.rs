@@ -112,6 +112,9 @@ pub enum Readiness {
     Handles,
 }
 
+/// The [`ServiceSetup::weight`] of the owner's programs. Proxies, backups and the built-in web server have 1.
+pub const APPLICATION_WEIGHT: u8 = 4;
+
 /// Settings of a service for the svc helper.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct ServiceSetup {
@@ -146,6 +149,8 @@ pub struct ServiceSetup {
     pub node: String,
     /// Limits for all its processes together.
     pub bounds: Bounds,
+    /// Its weight when services without a `memory` divide the node's; zero if it never runs here.
+    pub weight: u8,
     /// The signal that asks it to end, unless an agent stops it.
     pub stop_signal: Signal,
     /// The signal that asks it to read its files again, if it supports that.

@@ -13,6 +13,7 @@ use kodo_processes::Process;
 use kodo_processes::spec::Share;
 use kodo_sys::{Result, processors};
 
+use super::share::Supply;
 use crate::helpers::children;
 
 /// Bytes that services leave to PID 1, its helpers and the kernel. On a large machine it is a part of the memory,
@@ -85,18 +86,26 @@ impl Tree {
         for branch in [self.services(), self.children(), self.listeners()] {
             limit(&branch, "cgroup.pressure", 0)?;
         }
-        let total = kodo_sys::memory::total();
-        limit(
-            &self.services(),
-            "memory.max",
-            (total / 2).max(total.saturating_sub(RESERVE.max(total / RESERVED_PART))),
-        )?;
+        limit(&self.services(), "memory.max", memory_limit())?;
         // On a busy processor, services get the smaller share: else the log would lag by seconds.
         // `nice` has no effect between cgroups.
         limit(&self.children(), "cpu.weight", 400)?;
         // A flood of requests must not make a service miss its health checks. Services have 100.
         limit(&self.listeners(), "cpu.weight", 25)?;
         missing.map_or(Ok(()), Err)
+    }
+
+    /// What services can use beside the image's files and the deployed ones, which stay in memory.
+    pub(super) fn supply(&self) -> Supply {
+        let meminfo = fs::read_to_string("/proc/meminfo").unwrap_or_default();
+        let line = meminfo.lines().find_map(|line| line.strip_prefix("Shmem:"));
+        let kilobytes = line.and_then(|line| line.split_whitespace().next()?.parse::<u64>().ok());
+        let of_services = read_number(&self.services(), "memory.stat", "shmem ").unwrap_or(0);
+        let files = (kilobytes.unwrap_or(0) << 10).saturating_sub(of_services);
+        Supply {
+            memory: memory_limit().saturating_sub(files),
+            processors: processors::online().len() as u64,
+        }
     }
 
     /// Makes the cgroup of a service.
@@ -120,6 +129,12 @@ impl Tree {
         let bounds = Bounds { memory: Some(limits.memory), pids: limits.threads, cpu: None };
         Some(Cgroup::make(branch.join(spec.name), bounds))
     }
+}
+
+/// The limit of all services together, in bytes.
+fn memory_limit() -> u64 {
+    let total = kodo_sys::memory::total();
+    (total / 2).max(total.saturating_sub(RESERVE.max(total / RESERVED_PART)))
 }
 
 /// Sets a limit. If its controller is missing, `prepare` has already reported that.

@@ -22,6 +22,7 @@ mod requests;
 mod room;
 mod runs;
 mod service;
+mod share;
 
 use std::os::fd::OwnedFd;
 use std::sync::mpsc::Sender;
@@ -32,6 +33,7 @@ use kodo_channel::{Incoming, Link};
 use kodo_node::fact::{Class, EventKind};
 use kodo_node::io::{ActError, Action, Exit, ProbeError, ServiceId, Token};
 use kodo_processes::Process;
+use kodo_processes::svc::APPLICATION_WEIGHT;
 use kodo_processes::svc::{FromSvc, ServiceSetup, ToSvc};
 use kodo_sys::poll::{Interest, Poller, Ready};
 use kodo_sys::process::{self, Ended};
@@ -204,6 +206,7 @@ impl Helper {
                     kodo_channel::memory::decode(memory)?;
                 self.set_jobs(&services)?;
                 let mut failure = self.tree.prepare().err();
+                let demands: Vec<_> = services.iter().flatten().map(service::demand).collect();
                 for (number, setup) in services.into_iter().enumerate() {
                     match (self.services.get_mut(number), setup) {
                         (Some(service), Some(setup)) => {
@@ -219,6 +222,10 @@ impl Helper {
                             break;
                         }
                     }
+                }
+                let supply = self.tree.supply();
+                for service in &mut self.services {
+                    service.share = supply.share(service::demand(&service.setup), &demands);
                 }
                 self.ports.want(restrictions);
                 self.restrict_ports()?;
@@ -360,6 +367,11 @@ impl Helper {
             }
             Action::Spawn(_, reason) => match service.spawn(token, *reason) {
                 Ok(true) => {
+                    if service.setup.weight == APPLICATION_WEIGHT {
+                        let text =
+                            format!("service {} may use {}", service.setup.name, service.share);
+                        self.pid1.send(&FromSvc::Log(Class::INFO, text))?;
+                    }
                     let id = u64::from(id.0);
                     let output = service.output.pipe.as_ref().map(AsFd::as_fd);
                     let requests = service.setup.request_log.and(service.requests.pipe.as_ref());

@@ -31,6 +31,7 @@ use super::agent_channel::AgentChannel;
 use super::cgroup::{Cgroup, Tree, read_number};
 use super::output::Output;
 use super::requests::RequestLog;
+use super::share::{Demand, Share};
 use crate::backup::lease;
 use crate::helpers::volume::MOUNTED;
 
@@ -49,6 +50,7 @@ pub(super) const EXIT: Duration = Duration::from_millis(400);
 pub(super) struct Service {
     pub(super) setup: ServiceSetup,
     pub(super) cgroup: Cgroup,
+    pub(super) share: Share,
     /// Its main process, while it runs.
     pub(super) main: Option<process::Child>,
     /// The kill that is answered when no process can run again, and when to look for that next.
@@ -123,6 +125,11 @@ pub(super) fn descriptors<'fd>(
     all.map(|(number, descriptor)| Give { number, descriptor }).collect()
 }
 
+/// What a service asks of the node's memory and processors.
+pub(super) fn demand(setup: &ServiceSetup) -> Demand {
+    Demand { bounds: setup.bounds, weight: setup.weight.into() }
+}
+
 /// The default size of `/dev/shm` for a service that may use this much memory.
 fn shared_memory(memory: u64) -> u64 {
     (memory / 2).max(SHARED.min(memory))
@@ -146,6 +153,7 @@ impl Service {
         Ok(Service {
             setup,
             cgroup,
+            share: Share::default(),
             main: None,
             killed: None,
             is_exiting: false,
@@ -274,6 +282,7 @@ impl Service {
         let root = setup.root.as_ref();
         match root {
             Some(root) => {
+                environment.extend(self.share.variables());
                 environment.extend(root.environment.iter().map(|pair| pair.expose().to_owned()));
             }
             None => environment.push("PATH=/".to_owned()),

@@ -65,6 +65,7 @@ fn bench_of(script: &str, edit: impl FnOnce(&mut ServiceSetup), test: impl FnOnc
     let mut bench =
         Bench { admin: Link::new(admin), link: Link::new(ours), lines: Vec::new(), heard: 0, tree };
     let mut setup = ServiceSetup {
+        weight: 1,
         open_files: 4096,
         name: "web".into(),
         program: "/bin/sh".into(),
