@@ -150,6 +150,8 @@ pub struct Resource {
     pub exclusivity: Exclusivity,
     /// A hash of its definition. If it changes, the resource was redefined and must restart.
     pub spec_hash: u32,
+    /// It starts while the member before it is still starting, if both are [`Exclusivity::Shared`].
+    pub starts_early: bool,
     /// A start that takes longer has failed.
     pub start_timeout: Now,
     /// A stop that takes longer has failed.

@@ -32,6 +32,7 @@ pub(crate) fn config(me: u8) -> Config {
         name: name(what),
         exclusivity,
         spec_hash: 0,
+        starts_early: false,
         start_timeout: ms(5000),
         stop_timeout: ms(5000),
     };

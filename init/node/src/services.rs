@@ -232,6 +232,13 @@ impl Node {
             Wanted::Examine(index, symptom) => {
                 return Some(Output::Examine(ServiceId(index.0), symptom));
             }
+            // A health check would fail, and take processor time from the member that it needs.
+            Wanted::Probe(index)
+                if self.engine.awaits_earlier_member(self.service_resource(ServiceId(index.0))) =>
+            {
+                self.supervisor.handle_probed(self.now, index, Probed::Bad);
+                return None;
+            }
             Wanted::Probe(index) => {
                 let token = self.requests.token();
                 if self.probes[usize::from(index.0)].replace(token).is_some() {

@@ -244,7 +244,10 @@ impl Trial {
         if self.is_undone() {
             self.exposed.remove(service);
             self.started.remove(service);
-        } else if [self.exposed, self.watched, self.withdrawn].iter().any(|set| set.contains(service)) {
+        } else if [self.exposed, self.watched, self.withdrawn]
+            .iter()
+            .any(|set| set.contains(service))
+        {
             self.exposed.insert(service);
             self.started.insert(service);
         }

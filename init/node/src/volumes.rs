@@ -49,11 +49,17 @@ impl Node {
         }
     }
 
-    /// Begins the time limits again of the services and mounts that wait for a volume.
+    /// Begins the time limits again of the services and mounts that wait for a volume, or for an
+    /// earlier member.
     pub(crate) fn spare_blocked(&mut self) {
         let engine = &self.config.engine;
-        let blocked = engine.group_ids().filter(|id| self.engine.is_blocked_by_volume(*id));
-        for resource in blocked.flat_map(|id| &engine.groups[id.index()].members) {
+        let blocked = engine.group_ids().flat_map(|id| {
+            let is_blocked = self.engine.is_blocked_by_volume(id);
+            let state = &self.engine;
+            let members = engine.groups[id.index()].members.iter();
+            members.filter(move |member| is_blocked || state.awaits_earlier_member(**member))
+        });
+        for resource in blocked {
             let file = &engine.resources[resource.index()];
             let until = self.now + file.start_timeout.max(file.stop_timeout);
             let target = self.target(*resource);

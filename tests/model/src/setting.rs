@@ -235,6 +235,7 @@ impl Setting {
                 name: name(title),
                 exclusivity,
                 spec_hash: 0,
+                starts_early: false,
                 start_timeout: Duration::from_secs(5),
                 stop_timeout: Duration::from_secs(3),
             })

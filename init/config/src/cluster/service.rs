@@ -59,6 +59,9 @@ pub struct Service {
     /// Whether it is restarted for new `files`.
     #[serde(skip)]
     pub restart_for_files: bool,
+    /// Whether it starts while the service before it in its group is still starting.
+    #[serde(skip)]
+    pub start_early: bool,
     /// Whether its standard output is a log of requests, for the syslog servers.
     #[serde(skip)]
     pub request_log: bool,
@@ -241,6 +244,9 @@ pub enum Recipe {
 
 /// Adds the settings that are left out of the serialized Service, if the file sets them.
 pub(super) fn hash_newer_settings(services: &[Service], hash: &mut Hash) {
+    for service in services.iter().filter(|service| service.start_early) {
+        hash.add("early start", &service.name);
+    }
     for service in services.iter().filter(|service| service.private) {
         hash.add("private", &service.name);
     }

@@ -379,16 +379,30 @@ impl Engine {
         if self.redo(now, id) {
             return;
         }
+        let mut is_waiting = false;
         for resource in self.config.groups[id.index()].members.clone() {
+            let file = &self.config.resources[resource.index()];
+            let is_shared = !file.exclusivity.is_exclusive();
+            if is_waiting && !(file.starts_early && is_shared) {
+                return;
+            }
             match self.resources[resource.index()] {
                 Member::Running => {}
-                Member::Idle => return self.start(now, resource, self.groups[id.index()].reason),
-                Member::Starting { .. }
-                | Member::Failed
-                | Member::Blocked
-                | Member::Stopping { .. }
-                | Member::Stuck => return,
+                Member::Idle => {
+                    self.start(now, resource, self.groups[id.index()].reason);
+                    is_waiting = true;
+                }
+                Member::Starting { .. } => is_waiting = true,
+                Member::Failed | Member::Blocked | Member::Stopping { .. } | Member::Stuck => {
+                    return;
+                }
             }
+            if is_waiting && !is_shared {
+                return;
+            }
+        }
+        if is_waiting {
+            return;
         }
         let took = now - self.groups[id.index()].since;
         self.groups[id.index()].phase = Phase::Running;
@@ -473,13 +487,26 @@ impl Engine {
         self.leaves_stuck();
     }
 
-    /// Begins the time limits again for resources that wait for their volume.
+    /// Whether a resource has started early, and a member before it is not running yet.
+    pub fn awaits_earlier_member(&self, resource: ResourceId) -> bool {
+        let is_starting =
+            |member: &ResourceId| matches!(self.resources[member.index()], Member::Starting { .. });
+        self.config.resources[resource.index()].starts_early
+            && is_starting(&resource)
+            && self.group_of(resource).is_some_and(|id| {
+                let members = self.config.groups[id.index()].members.iter();
+                members.take_while(|member| **member != resource).any(is_starting)
+            })
+    }
+
+    /// Begins the time limits again for resources that wait for their volume, or for an earlier member.
     fn spare_blocked_members(&mut self, now: Now) {
         for id in self.config.group_ids() {
-            if !self.is_blocked_by_volume(id) {
-                continue;
-            }
+            let is_blocked = self.is_blocked_by_volume(id);
             for resource in &self.config.groups[id.index()].members {
+                if !is_blocked && !self.awaits_earlier_member(*resource) {
+                    continue;
+                }
                 let file = &self.config.resources[resource.index()];
                 match &mut self.resources[resource.index()] {
                     _ if file.exclusivity.stops_at_once() => {}

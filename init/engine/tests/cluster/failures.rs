@@ -45,6 +45,51 @@ fn what_comes_after_a_failed_member_is_stopped_and_started_after_it() {
     world.one_owner();
 }
 
+/// Moves a chain to B, where its services take so long to start, and returns when the first one begins.
+fn starting_on_b(is_early: bool, [web, base]: [u64; 2]) -> World {
+    let mut world = chain(|config| {
+        config.resources[WEB.index()].start_timeout = ms(60_000);
+        config.resources[BASE.index()].starts_early = is_early;
+    });
+    world.machines[B].manners[WEB.index()].start = ms(web);
+    world.machines[B].manners[BASE.index()].start = ms(base);
+    world.power_off(A);
+    world.until("web begins", ms(2000), |w| starts(w, B, WEB) == 1);
+    world
+}
+
+#[test]
+fn only_an_early_member_starts_beside_the_one_before_it() {
+    for is_early in [false, true] {
+        let mut world = starting_on_b(is_early, [3000, 100]);
+        world.run(ms(2900));
+        assert_eq!(starts(&world, B, BASE), usize::from(is_early));
+        assert_eq!(starts(&world, B, VIP), 0, "the VIP waits for both");
+        world.until("B serves", ms(1000), |w| w.serves(B));
+    }
+}
+
+#[test]
+fn the_time_limit_of_an_early_member_begins_when_the_one_before_it_runs() {
+    let mut world = starting_on_b(true, [30_000, 34_000]);
+    world.until("B serves", ms(35_000), |w| w.serves(B));
+    assert!(world.machines[B].stops[BASE.index()].is_empty());
+
+    let mut world = starting_on_b(true, [30_000, 40_000]);
+    world.until("base fails", ms(36_000), |w| !w.machines[B].stops[BASE.index()].is_empty());
+}
+
+#[test]
+fn an_early_member_starts_again_after_a_failure_of_the_one_before_it() {
+    let mut world = starting_on_b(true, [3000, 100]);
+    world.until("B serves", ms(4000), |w| w.serves(B));
+    world.report(B, WEB, Report::Failed);
+    world.run(ms(2000));
+    assert!(!acts(&world, B, BASE));
+    world.report(B, WEB, Report::Recovered);
+    world.until("base runs", ms(500), |w| acts(w, B, BASE));
+}
+
 #[test]
 fn what_comes_before_a_failed_member_goes_on() {
     let mut world = chain(|_| ());

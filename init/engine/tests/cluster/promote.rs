@@ -18,6 +18,7 @@ fn three(edit: impl Fn(&mut Config)) -> World {
         majority_of_three(config);
         let role = Resource {
             spec_hash: 0,
+            starts_early: false,
             name: name("web role"),
             exclusivity: Exclusivity::Promoted(WEB),
             start_timeout: ms(5000),

@@ -43,6 +43,7 @@ fn service(what: &str) -> Resource {
         name: name(what),
         exclusivity: Exclusivity::Shared,
         spec_hash: 0,
+        starts_early: false,
         start_timeout: ms(5000),
         stop_timeout: ms(5000),
     }

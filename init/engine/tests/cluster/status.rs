@@ -24,6 +24,7 @@ fn world() -> World {
                 name: name(what),
                 exclusivity: Exclusivity::Shared,
                 spec_hash: 0,
+                starts_early: false,
                 start_timeout: ms(5000),
                 stop_timeout: ms(5000),
             });

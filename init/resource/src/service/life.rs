@@ -396,8 +396,10 @@ impl Service {
     /// Begins the running time limit again, because the service waits for its volume.
     pub(crate) fn spare(&mut self, now: Now) {
         match &mut self.phase {
-            Phase::Spawning { until, .. } | Phase::Starting { until, .. } => {
+            Phase::Spawning { until, .. } => *until = after(now, self.config.start_timeout),
+            Phase::Starting { until, prober } => {
                 *until = after(now, self.config.start_timeout);
+                prober.begin_again(now);
             }
             Phase::Ready { prober: Some(prober), .. } => prober.postpone(now),
             Phase::Terminating { kill_at, .. } if self.role == Promotion::Plain => {

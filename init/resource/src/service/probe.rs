@@ -92,6 +92,11 @@ impl Prober {
         (self.bad, self.doubt_since, self.examine) = (0, None, None);
     }
 
+    /// Keeps the probes of a start as frequent as at its beginning.
+    pub(crate) fn begin_again(&mut self, now: Now) {
+        self.began_at = now;
+    }
+
     /// Whether to send a probe now. Returns true once for each probe.
     pub(crate) fn take_due(&mut self) -> bool {
         match self.next {

@@ -18,9 +18,13 @@ const PASSWORD: &str = "kodo-example-admin";
 /// The lab's client, as the nodes see it.
 const CLIENT: &str = "192.168.0.100";
 
-fn boot(cluster: Cluster) -> Story {
+pub(crate) fn boot(cluster: Cluster) -> Story {
+    boot_with(cluster, 1280)
+}
+
+fn boot_with(cluster: Cluster, memory_mb: u32) -> Story {
     let story = Story::dark_on(cluster, |options| {
-        options.memory_mb = 1280;
+        options.memory_mb = memory_mb;
         options.probe.connect_only();
     });
     story.lab.power_on_all().expect("power");
@@ -237,6 +241,61 @@ fn django_serves_a_browser_by_https() {
     let change = ["psql", "-c", "alter role django password 'other'"];
     notices_a_lost_database(&story, "django", "postgresql", &change);
     story.measured();
+}
+
+/// Each of ten times more clients than the service has workers asks for two pages.
+fn survives_a_crowd(cluster: Cluster, service: &str, path: &str, memory_mb: u32) {
+    let story = boot_with(cluster, memory_mb);
+    let (active, before) = (story.serving(START), story.now());
+    let line = story.says(&active, &format!("service {service} may use"), story.began(), START);
+    let workers: usize = line.rsplit(' ').find_map(|word| word.parse().ok()).expect(&line);
+    let url = format!("{}{path}?n=[1-{}]", Browser::new(&story).url, workers * 20);
+    let mut curl = Command::new("curl");
+    curl.args([
+        "-ks",
+        "--noproxy",
+        "*",
+        "--http1.1",
+        "-m",
+        "900",
+        "-o",
+        "/dev/null",
+        "-w",
+        "%{http_code}\n",
+    ]);
+    curl.args([
+        "--parallel",
+        "--parallel-immediate",
+        "--parallel-max",
+        &(workers * 10).to_string(),
+        &url,
+    ]);
+    let statuses = String::from_utf8(curl.output().expect("curl").stdout).expect("numbers");
+    let served = statuses.matches("200").count();
+    println!("{line}; {served} of {} requests were served in time", workers * 20);
+    assert!(served >= workers, "{statuses}");
+    story.waits("a page after the crowd", START, |_| Browser::new(&story).request(path, &[]));
+    for text in ["ut of memory", "oom", "has failed", "may use"] {
+        assert!(!story.said(&active, text, before), "{text}");
+    }
+    assert_eq!(story.takeovers(before), [""; 0]);
+    story.measured();
+}
+
+#[test]
+#[ignore = "long"]
+fn wordpress_survives_a_crowd_on_small_and_large_nodes() {
+    for memory_mb in [1000, 8192] {
+        survives_a_crowd(WORDPRESS, "wordpress", "/", memory_mb);
+    }
+}
+
+#[test]
+#[ignore = "long"]
+fn django_survives_a_crowd_on_small_and_large_nodes() {
+    for memory_mb in [1000, 8192] {
+        survives_a_crowd(DJANGO, "django", "/health", memory_mb);
+    }
 }
 
 const JOB: &str = r#"["sh", "-c", "echo $(date +%H:%M) $KODO_NODE >> /data/media/minutes"]"#;

@@ -201,13 +201,7 @@ fn files_that_postgresql_nginx_or_gunicorn_would_not_start_with_are_refused() {
         copy_from_recipe(&desk, "postgresql-volume", &format!("etc/{file}"), file, "5432");
     }
     copy_from_recipe(&desk, "nginx", "etc/nginx/nginx.conf", "nginx/nginx.conf", "81");
-    let story = Story::dark_on(cluster, |options| {
-        options.memory_mb = 1280;
-        options.probe.connect_only();
-    });
-    story.lab.power_on_all().expect("power");
-    story.serving(START);
-    story.settled();
+    let story = crate::applications::boot(cluster);
     desk.write(settings, &(desk.read(settings) + "max_connections = 50\n"));
     let told = apply(&story);
     assert!(told.code == 0 && told.text.contains("max_connections: in effect only after"));

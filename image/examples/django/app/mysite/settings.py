@@ -4,13 +4,16 @@ from os import environ
 
 SECRET_KEY: str = environ["SECRET_KEY"]
 ALLOWED_HOSTS: list[str] = environ["ALLOWED_HOSTS"].split(",")
-DATABASES: dict[str, dict[str, str]] = {
+DATABASES: dict[str, dict[str, object]] = {
     "default": {
         "ENGINE": "django.db.backends.postgresql",
         "HOST": "127.0.0.1",
         "NAME": "django",
         "USER": "django",
         "PASSWORD": environ["DB_PASSWORD"],
+        # A new connection costs more than most pages.
+        "CONN_MAX_AGE": 600,
+        "CONN_HEALTH_CHECKS": True,
     }
 }
 MEDIA_ROOT: str = "/data/media"

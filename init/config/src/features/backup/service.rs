@@ -148,6 +148,7 @@ fn service(sink: &mut Sink<'_>, table: &Entry<Table>, name: &str, volume: String
         jobs: jobs(sink, table),
         environment_file: table.value.environment_file.clone().map(Spanned::into_inner),
         restart_for_files: false,
+        start_early: false,
         request_log: false,
         private: false,
         hashed: None,

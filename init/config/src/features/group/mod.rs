@@ -319,6 +319,16 @@ fn members(
         }
         members.push(Spanned::new(place, member));
     }
+    let is_early = |member: &Spanned<Member>| {
+        member.get_ref().service().is_some_and(|at| resources.services[at].start_early)
+    };
+    for (at, member) in members.iter().enumerate().filter(|(_, member)| is_early(member)) {
+        if members[..at].last().is_none_or(|earlier| earlier.get_ref().service().is_none()) {
+            sink.warning(member, "`start_early` has no effect on this service")
+                .because("a service starts early only beside another service, never beside a volume or a VIP")
+                .help("list it directly after that service, or remove `start_early`");
+        }
+    }
     // Clients would reach an address before the service behind it is up.
     let service = |member: &Spanned<Member>| member.get_ref().service();
     let begins = |member| service(member).is_some_and(|at| !resources.services[at].everywhere);

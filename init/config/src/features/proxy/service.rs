@@ -93,6 +93,7 @@ pub(crate) fn add(
             backoff_max: Duration::from_secs(30),
             jobs: Vec::new(),
             restart_for_files: false,
+            start_early: false,
             request_log: false,
             private: false,
             proxies_of: Some(group_name.to_owned()),

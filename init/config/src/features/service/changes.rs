@@ -50,6 +50,7 @@ impl Named for Service {
             backoff_max,
             jobs,
             restart_for_files,
+            start_early,
             request_log,
             private,
             hashed: _,
@@ -95,6 +96,7 @@ impl Named for Service {
         rows.extend(probe_rows(probe));
         rows.extend([
             ("start_timeout", live, time(*start_timeout)),
+            ("start_early", live, start_early.to_string()),
             ("stop_timeout", live, time(*stop_timeout)),
             ("backoff_min", live, time(*backoff_min)),
             ("backoff_max", live, time(*backoff_max)),
@@ -289,6 +291,7 @@ mod tests {
             ("stop_signal = \"SIGQUIT\"", false),
             ("reload_signal = \"SIGHUP\"", false),
             ("start_timeout = \"20s\"", false),
+            ("start_early = true", false),
             ("stop_timeout = \"4s\"", false),
             ("backoff_min = \"1s\"", false),
             ("backoff_max = \"50s\"", false),

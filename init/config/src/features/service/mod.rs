@@ -130,6 +130,13 @@ pub(crate) struct Table {
     ///
     /// Change: live
     start_timeout: Option<Text<Duration>>,
+    /// `true`: it [starts together with](../configure/applications.md#a-shorter-failover) the service before it in
+    /// `members`. Its health checks and its `start_timeout` begin when that service is ready.
+    ///
+    /// Default: `false`
+    ///
+    /// Change: live
+    start_early: Option<Spanned<bool>>,
     /// The time from the stop signal until the service is killed.
     ///
     /// Default: `"2s"`; with `whole_packages` or `persistent` `"10s"`; agents, and those with 3 minutes to
@@ -390,6 +397,7 @@ fn service(
         backoff_max: delays?.1,
         jobs,
         restart_for_files: restart_for_files.is_some(),
+        start_early: raw.start_early.is_some_and(Spanned::into_inner),
         request_log: request_log.is_some(),
         private: raw.private.is_some_and(Spanned::into_inner),
         hashed: None,
@@ -539,6 +547,7 @@ impl Service {
         engine::Resource {
             exclusivity: engine::Exclusivity::Shared,
             spec_hash: self.spec_hash(),
+            starts_early: self.start_early,
             // The supervisor answers within its own limit. The helper's last answer comes on top.
             // Before a stop, clients may still need the service for a while.
             start_timeout: config.start_bound() + act,

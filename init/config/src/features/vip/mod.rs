@@ -290,6 +290,7 @@ impl Vip {
                 engine::Exclusivity::Gated
             },
             spec_hash: spec_hash(&(&self.addresses, self.lan)),
+            starts_early: false,
             // Time to search for another machine with an address, to bind the addresses, and to
             // undo an overdue binding.
             start_timeout: PROBE_TIME + search + bind * 3,

@@ -475,6 +475,7 @@ impl Volume {
             store => (engine::Exclusivity::Seized, spec_hash(&(store, mount, port))),
         };
         engine::Resource {
+            starts_early: false,
             name: word(&self.name),
             exclusivity,
             spec_hash,

@@ -60,6 +60,7 @@ pub(crate) fn pair(me: u8) -> Config {
         name: name(what),
         exclusivity,
         spec_hash: 0,
+        starts_early: false,
         start_timeout: ms(5000),
         stop_timeout: ms(5000),
     };
@@ -895,6 +896,7 @@ pub(crate) fn with_db(config: &mut Config, prefer: &[NodeId]) {
         name: name("base"),
         exclusivity: Exclusivity::Shared,
         spec_hash: 0,
+        starts_early: false,
         start_timeout: ms(5000),
         stop_timeout: ms(5000),
     };

@@ -181,6 +181,7 @@ pub(crate) fn resource(service: &Service, position: usize, act: Duration) -> eng
         name: name(service),
         exclusivity: engine::Exclusivity::Promoted(ResourceId(id(position))),
         spec_hash: service.spec_hash(),
+        starts_early: false,
         // A hook may take as long as a start or a stop, and so may its confirmation.
         start_timeout: config.start_bound() + act,
         stop_timeout: config.stop_bound() + act,
