@@ -36,6 +36,13 @@ impl fmt::Display for Outages {
     }
 }
 
+/// The median; zero without any values.
+pub(crate) fn median(values: impl IntoIterator<Item = f64>) -> f64 {
+    let mut all: Vec<_> = values.into_iter().collect();
+    all.sort_by(f64::total_cmp);
+    all.get(all.len() / 2).copied().unwrap_or_default()
+}
+
 pub(crate) fn share(part: u64, whole: u64) -> f64 {
     part as f64 / whole.max(1) as f64
 }

@@ -6,6 +6,7 @@ pub(crate) mod balancer;
 mod chain;
 pub(crate) mod cost;
 mod debian;
+pub(crate) mod failover;
 mod image;
 mod pairs;
 mod profile;
@@ -13,6 +14,8 @@ pub(crate) mod rates;
 mod report;
 mod rows;
 pub(crate) mod transfer;
+pub(crate) mod tuned;
+mod workload;
 mod wrk;
 
 use std::path::Path;

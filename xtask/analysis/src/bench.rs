@@ -14,6 +14,10 @@ use kodo_tests_bench::{self as bench, Comparison, Plan, Report, Watch};
 
 use crate::{Common, Result, target, workspace};
 
+/// The rows of `bench application`.
+const APPLICATIONS: [&str; 7] =
+    ["mariadb", "postgresql", "wordpress", "django", "processors", "failover", "pacemaker"];
+
 /// Measure the booted image or parts of it. Figures are not tests
 #[derive(clap::Args)]
 pub(crate) struct Args {
@@ -101,12 +105,18 @@ enum What {
         #[arg(long, value_delimiter = ',', value_parser = bench::SIDES, default_values = bench::SIDES)]
         sides: Vec<String>,
     },
-    /// PostgreSQL on DRBD with a web server, beside Pacemaker and Corosync; needs root
+    /// The examples beside a tuned Debian, and a database beside Pacemaker and Corosync; needs root
     Application {
         /// Rounds, each with all products
         #[arg(long, default_value_t = 3)]
         times: usize,
-        /// The products to measure
+        /// What to measure
+        #[arg(long, value_delimiter = ',', value_parser = APPLICATIONS, default_values = APPLICATIONS)]
+        rows: Vec<String>,
+        /// The `kodo` command of 0.5.0, whose failover is then measured too
+        #[arg(long, value_name = "KODO")]
+        beside: Option<PathBuf>,
+        /// The products of the row `pacemaker`
         #[arg(long, value_delimiter = ',', value_parser = bench::CLUSTERS, default_values = bench::CLUSTERS)]
         sides: Vec<String>,
     },
@@ -192,7 +202,7 @@ pub(crate) fn run(args: &Args, common: Common) -> Result {
         return Err(again.args(std::env::args_os().skip(1)).exec().into());
     }
     let mut steps = Steps::new();
-    let progress = |what: &str| steps.note(what);
+    let mut progress = |what: &str| steps.note(what);
     match args.what {
         What::Takeover { times, idle, memory } => {
             let plan = Plan { times, idle: Duration::from_secs(idle), machine_mb: memory };
@@ -222,8 +232,20 @@ pub(crate) fn run(args: &Args, common: Common) -> Result {
             pairs.retain(|pair| !no_proxy || pair != "proxy");
             show("cost", &bench::cost(&pairs, sides, &target(), progress)?)
         }
-        What::Application { times, ref sides } => {
-            show("application", &bench::application(times, sides, &target(), progress)?)
+        What::Application { times, ref rows, ref beside, ref sides } => {
+            if rows.iter().any(|row| !["failover", "pacemaker"].contains(&row.as_str())) {
+                show("tuned", &bench::tuned(times, rows, &target(), &mut progress)?)?;
+            }
+            if rows.iter().any(|row| row == "failover") {
+                show(
+                    "failover",
+                    &bench::failover(times, beside.as_deref(), &target(), &mut progress)?,
+                )?;
+            }
+            if rows.iter().any(|row| row == "pacemaker") {
+                show("application", &bench::application(times, sides, &target(), progress)?)?;
+            }
+            Ok(())
         }
         What::Transfer => show("transfer", &bench::transfer(&target(), progress)?),
         What::Volumes { times } => show("volumes", &bench::volumes(times, progress)),

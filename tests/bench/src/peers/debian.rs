@@ -6,16 +6,18 @@ use std::process::Command;
 use std::time::Duration;
 
 use kodo_image::archive::Tree;
+use kodo_image::certificates;
 use kodo_qemu::{Lab, Mark, Options};
 use kodo_tests_lab::sabotage::extended;
 use kodo_tests_lab::scripted::Scripted;
 use kodo_tests_lab::{PAIR, Variant};
 
-use super::{Result, profile};
+use super::{Result, image, profile};
 
 pub(super) const SLOW: Duration = Duration::from_secs(300);
 const MODULES: &str = "virtio_pci virtio_blk virtio_net crc32c_generic ext4 drbd af_packet";
 const SOURCES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/debian");
+const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../image/examples");
 
 pub(super) struct Debian(pub(super) Lab);
 
@@ -39,17 +41,46 @@ impl Debian {
         for (path, text) in files {
             overlay.file(&format!("overlay{path}"), 0o644, text.as_bytes().into(), "the bench");
         }
-        let boot = Scripted::image(PAIR, MODULES, &std::fs::read_to_string(sources.join("boot"))?);
-        let mut boot = profile::with_layout(extended(boot, &overlay), "scripted");
+        for file in kodo_image::selection::read_all(Path::new(EXAMPLES))? {
+            overlay.file(
+                &format!("overlay/examples/{}", file.path),
+                file.mode,
+                file.content,
+                "the bench",
+            );
+        }
+        overlay.file(
+            "overlay/examples/site.pem",
+            0o644,
+            certificates::self_signed()?.into(),
+            "the bench",
+        );
+        let mut boot =
+            Scripted::image(PAIR, MODULES, &std::fs::read_to_string(sources.join("boot"))?);
         for node in boot.nodes.values_mut() {
             node.volumes = vec!["data".into()];
-            node.append += &format!(" side={side} net.ifnames=0 systemd.show_status=0");
+            let common = image::debians_parameters(&node.append);
+            node.append = format!("{common} side={side} net.ifnames=0 systemd.show_status=0");
         }
+        let boot = profile::with_layout(extended(boot, &overlay), "scripted");
         options.qemu_args.extend([
             "-drive".into(),
             format!("file={},if=virtio,format=raw,snapshot=on", disk.display()),
         ]);
         Ok(Debian(Lab::with(boot, options)?))
+    }
+
+    /// Boots a pair with plain DRBD and no cluster manager. node1 has the VIP, and runs this command.
+    pub(super) fn serving(command: &str, target: &Path, options: Options) -> Result<Debian> {
+        let debian = Debian::new("plain", &[], target, options)?;
+        let booted = debian.0.mark();
+        debian.0.power_on_all()?;
+        for node in debian.0.nodes() {
+            debian.answered(node, booted)?;
+            debian.run(node, "create_replica")?;
+        }
+        debian.run("node1", &format!("become_active && {command} && sync"))?;
+        Ok(debian)
     }
 
     /// Runs a command on a node's console.

@@ -81,6 +81,15 @@ pub(super) fn gateway(cluster: Cluster, beat: Duration) -> Result<Boot> {
     build(Boot::read(&boot_json(cluster))?, &role, beat)
 }
 
+/// Debian's own kernel command line, and those of a node's parameters that the lab needs.
+pub(super) fn debians_parameters(append: &str) -> String {
+    let is_needed = |word: &&str| {
+        ["console=", "kodo.node=", "cryptomgr."].iter().any(|start| word.starts_with(start))
+    };
+    let words: Vec<_> = append.split(' ').filter(is_needed).chain(["quiet"]).collect();
+    words.join(" ")
+}
+
 fn build(mut boot: Boot, role: &Role<'_>, beat: Duration) -> Result<Boot> {
     let advert = beat.as_secs_f64();
     let packages = Vec::from_iter(
@@ -121,13 +130,9 @@ fn build(mut boot: Boot, role: &Role<'_>, beat: Duration) -> Result<Boot> {
         let lan = lan.ok_or("no LAN")?;
         let address = lan.address.ok_or("no address")?;
         let mac = lan.mac.ok_or("no MAC address")?;
-        // Debian's own command line, but for the words that the lab needs.
-        let is_needed = |word: &&str| {
-            ["console=", "kodo.node=", "cryptomgr."].iter().any(|start| word.starts_with(start))
-        };
         node.append = format!(
-            "{} quiet rdinit=/{INIT} peer.mac={mac} peer.address={}/{} peer.priority={} peer.advert={advert}",
-            Vec::from_iter(node.append.split(' ').filter(is_needed)).join(" "),
+            "{} rdinit=/{INIT} peer.mac={mac} peer.address={}/{} peer.priority={} peer.advert={advert}",
+            debians_parameters(&node.append),
             address.addr,
             address.prefix,
             100 - position,

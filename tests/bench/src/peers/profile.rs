@@ -9,10 +9,11 @@ use std::io::{BufReader, Read as _, Write as _};
 use std::net::{Ipv4Addr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use kodo_image::archive::Tree;
 use kodo_program::{Effort, NODE};
-use kodo_qemu::{Accel, Boot, Options};
+use kodo_qemu::{Accel, Boot, Lab, Options};
 use kodo_tests_lab::hosts::Host;
 use kodo_tests_lab::sabotage::{compile, extended};
 use tempfile::TempDir;
@@ -21,6 +22,10 @@ use super::Result;
 
 /// The port on which a guest sends its [`Layout`].
 const PORT: u16 = 999;
+/// Time for a node to finish its last work.
+const SETTLE: Duration = Duration::from_secs(5);
+/// The length of a profile.
+const SHOWN: usize = 12;
 
 /// Instructions, by processor and by the address of their block.
 pub(super) type Counts = BTreeMap<(usize, u64), f64>;
@@ -83,6 +88,53 @@ pub(super) fn between(before: &[u8], after: &[u8]) -> Counts {
         }
     }
     counts
+}
+
+/// Counts the instructions of one node, without those that it executes when it is idle.
+pub(super) struct Meter<'a> {
+    counter: &'a Counter,
+    pid: u32,
+    idle: Counts,
+}
+
+impl<'a> Meter<'a> {
+    /// Watches the idle node for some time.
+    pub(super) fn new(
+        counter: &'a Counter,
+        lab: &Lab,
+        node: &str,
+        idle: Duration,
+    ) -> Result<Meter<'a>> {
+        lab.hold_questions(true);
+        std::thread::sleep(SETTLE);
+        let meter = Meter {
+            counter,
+            pid: lab.machine(node)?.pid.ok_or("the machine is off")?,
+            idle: Counts::new(),
+        };
+        let idle = meter.count(|| {
+            std::thread::sleep(idle);
+            Ok(idle.as_secs_f64())
+        })?;
+        Ok(Meter { idle, ..meter })
+    }
+
+    /// The instructions of an idle second.
+    pub(super) fn idle(&self) -> f64 {
+        self.idle.values().sum()
+    }
+
+    /// The instructions for each of the units that the work returns.
+    pub(super) fn count(&self, work: impl FnOnce() -> Result<f64>) -> Result<Counts> {
+        let (before, start) = (self.counter.read(self.pid)?, Instant::now());
+        let (units, seconds) = (work()?, start.elapsed().as_secs_f64());
+        let mut counts = between(&before, &self.counter.read(self.pid)?);
+        self.idle
+            .iter()
+            .for_each(|(place, idle)| *counts.entry(*place).or_default() -= idle * seconds);
+        counts.values_mut().for_each(|count| *count /= units);
+        Ok(counts)
+    }
 }
 
 /// Adds the server for the layout to an image whose PID 1 is `init`.
@@ -169,6 +221,26 @@ impl Layout {
             layout.programs.insert(program.file_name(), functions(map));
         }
         layout
+    }
+
+    /// The functions with the most instructions, with the kernel as one, and then those of the kernel.
+    pub(super) fn busiest(&self, counts: &Counts) -> Vec<(String, f64)> {
+        let mut lists = <[BTreeMap<String, f64>; 2]>::default();
+        for ((_, address), count) in counts {
+            let (process, function) = self.name(*address);
+            let is_kernel = process == "kernel";
+            *lists[usize::from(is_kernel)].entry(format!("{process}: {function}")).or_default() +=
+                count;
+            if is_kernel {
+                *lists[0].entry(process.into()).or_default() += count;
+            }
+        }
+        let first = |list: BTreeMap<String, f64>| {
+            let mut all: Vec<_> = list.into_iter().collect();
+            all.sort_by(|(_, one), (_, other)| other.total_cmp(one));
+            all.into_iter().take(SHOWN)
+        };
+        lists.into_iter().flat_map(first).collect()
     }
 
     /// The process and the function at an address. Other programs have their file for a function.

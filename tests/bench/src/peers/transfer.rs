@@ -3,27 +3,24 @@
 //! Use QEMU 10 or later. An older one lacks the SHA instructions of current processors, or counts each byte of
 //! a copy as an instruction. QEMU 10 shares translated code between processes, so the profile mixes up their names.
 
-use std::collections::BTreeMap;
 use std::fmt;
 use std::io::{BufRead as _, BufReader, Read as _};
 use std::path::Path;
 use std::process::{Command, Stdio};
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
-use kodo_qemu::{Lab, Options};
+use kodo_qemu::Options;
 use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::{Cluster, DATABASE, Desk, PAIR, Story, read};
 use serde::Serialize;
 
 use super::debian::{Debian, SLOW};
-use super::profile::{self, Counter, Counts, Layout};
+use super::profile::{self, Counter, Counts, Layout, Meter};
 use super::{NO_SERIAL, Result};
 use crate::Report;
 
 const MEGABYTES: u8 = 32;
 const IDLE: Duration = Duration::from_secs(5);
-/// Functions that are printed for each transfer.
-const SHOWN: usize = 8;
 const CLUSTER: Cluster = DATABASE.serving(&[80]).with(&[
     ("name = \"node1\"\n", "name = \"node1\"\nstate_partition = \"kodo-state\"\n"),
     (
@@ -46,42 +43,6 @@ struct Row {
 
 #[derive(Debug, Serialize)]
 struct TransferReport(Vec<Row>);
-
-/// Counts the instructions of one node, without those that it executes when it is idle.
-struct Meter<'a> {
-    counter: &'a Counter,
-    pid: u32,
-    idle: Counts,
-}
-
-impl<'a> Meter<'a> {
-    fn new(counter: &'a Counter, lab: &Lab, node: &str) -> Result<Meter<'a>> {
-        lab.hold_questions(true);
-        std::thread::sleep(IDLE);
-        let meter = Meter {
-            counter,
-            pid: lab.machine(node)?.pid.ok_or("the machine is off")?,
-            idle: Counts::new(),
-        };
-        let idle = meter.count(|| {
-            std::thread::sleep(IDLE);
-            Ok(IDLE.as_secs_f64())
-        })?;
-        Ok(Meter { idle, ..meter })
-    }
-
-    /// The instructions for each of the units that the work returns.
-    fn count(&self, work: impl FnOnce() -> Result<f64>) -> Result<Counts> {
-        let (before, start) = (self.counter.read(self.pid)?, Instant::now());
-        let (units, seconds) = (work()?, start.elapsed().as_secs_f64());
-        let mut counts = profile::between(&before, &self.counter.read(self.pid)?);
-        self.idle
-            .iter()
-            .for_each(|(place, idle)| *counts.entry(*place).or_default() -= idle * seconds);
-        counts.values_mut().for_each(|count| *count /= units);
-        Ok(counts)
-    }
-}
 
 /// Runs a command that transfers the test file.
 fn transfer(command: &mut Command) -> std::io::Result<f64> {
@@ -125,27 +86,10 @@ pub fn run(target: &Path, mut progress: impl FnMut(&str)) -> Result<impl Report>
             what,
             ssh,
             kodo: counts.values().sum(),
-            profile: functions(&counts, layout),
+            profile: layout.busiest(&counts),
         })
         .into(),
     ))
-}
-
-fn functions(counts: &Counts, layout: &Layout) -> Vec<(String, f64)> {
-    let mut all = BTreeMap::<String, f64>::new();
-    for ((_, address), count) in counts {
-        let (process, function) = layout.name(*address);
-        *all.entry(if process == "kernel" {
-            process.into()
-        } else {
-            format!("{process}: {function}")
-        })
-        .or_default() += count;
-    }
-    let mut all = Vec::from_iter(all);
-    all.sort_by(|(_, one), (_, other)| other.total_cmp(one));
-    all.truncate(SHOWN);
-    all
 }
 
 /// Also returns the node's layout.
@@ -155,7 +99,7 @@ fn deploy_and_export(
     home: &Path,
 ) -> Result<([Counts; 2], String)> {
     story.served_by("node1", SLOW);
-    let meter = Meter::new(counter, &story.lab, "node1")?;
+    let meter = Meter::new(counter, &story.lab, "node1", IDLE)?;
     let files = format!("files = {{ '/site' = '{}/site' }}\nuser =", home.display());
     let file =
         Desk::new("transfer", CLUSTER.changed()).file(vec![("user =", &*files.leak())].leak(), "");
@@ -186,7 +130,7 @@ fn update(counter: &Counter, hardware: impl Fn(&mut Options)) -> Result<Counts> 
         options.disk_image = Some(old);
     });
     let (_, standby) = story.roles(SLOW);
-    let meter = Meter::new(counter, &story.lab, &standby)?;
+    let meter = Meter::new(counter, &story.lab, &standby, IDLE)?;
     let mut kodo = hosts::Daemon(
         story
             .kodo_command(&["update"])
@@ -222,7 +166,7 @@ fn ssh(counter: &Counter, home: &Path, target: &Path, options: Options) -> Resul
         .status()?;
     let key = std::fs::read_to_string(home.join("key.pub"))?;
     let debian = Debian::new(
-        "ssh",
+        "plain",
         vec![("/root/.ssh/authorized_keys", &*key.leak())].leak(),
         target,
         options,
@@ -232,7 +176,7 @@ fn ssh(counter: &Counter, home: &Path, target: &Path, options: Options) -> Resul
     lab.power_on("node1")?;
     debian.answered("node1", booted)?;
     debian.run("node1", "systemctl start ssh && sync")?;
-    let meter = Meter::new(counter, lab, "node1")?;
+    let meter = Meter::new(counter, lab, "node1", IDLE)?;
     let count = |script: &str| -> Result<f64> {
         let script = script.replace("SSH", "ssh -F none -i key -o StrictHostKeyChecking=no -o UserKnownHostsFile=hosts root@192.168.0.18");
         let run = || transfer(Command::new("sh").args(["-c", &script]).current_dir(home));

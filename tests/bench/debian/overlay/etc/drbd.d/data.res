@@ -4,6 +4,7 @@ resource data {
     meta-disk internal;
     net {
         protocol C;
+        max-buffers 8000;
         # tuned: ping-int 1; ping-timeout 5; connect-int 2;
     }
     on node1 { address 10.9.8.1:7788; }

@@ -1,0 +1,248 @@
+//! The examples beside a Debian pair that an administrator has tuned: the same kernel, packages, machines and
+//! data, on plain DRBD. The pair that is not measured is paused.
+
+use std::fmt;
+use std::path::Path;
+use std::time::{Duration, Instant};
+
+use kodo_qemu::{Lab, Options};
+use kodo_tests_lab::hosts::{self, Host};
+use kodo_tests_lab::{Cluster, DATABASE, DJANGO, MARIADB, Story, Variant, WORDPRESS, read};
+use serde::Serialize;
+
+use super::Result;
+use super::debian::Debian;
+use super::profile::{self, Counter, Counts, Layout, Meter};
+use super::workload::Workload;
+use crate::Report;
+use crate::figures::median;
+
+/// Time for a first start, while the emulator counts.
+pub(super) const START: Duration = Duration::from_secs(900);
+/// A multiple of the intervals of all health checks.
+const IDLE: Duration = Duration::from_secs(15);
+const CONNECTIONS: usize = 8;
+pub(super) const WORDPRESS_PAGE: &str = "https://192.168.0.33/";
+const DJANGO_PAGE: Workload = Workload::Page("https://192.168.0.33/login/");
+/// The Debian pair has no firewall either.
+const NO_FILTER: Variant = &[("\n[filter]", "\n#")];
+
+struct Row {
+    name: &'static str,
+    cluster: Cluster,
+    /// The function of Debian's `bench` script that starts the same there.
+    on_debian: &'static str,
+    workload: Workload,
+    /// Transactions or pages in a round.
+    count: usize,
+}
+
+const ROWS: [Row; 4] = [
+    Row {
+        name: "mariadb",
+        cluster: MARIADB,
+        on_debian: "serve_mariadb",
+        workload: Workload::Mariadb,
+        count: 800,
+    },
+    Row {
+        name: "postgresql",
+        cluster: DATABASE,
+        on_debian: "serve_postgresql",
+        workload: Workload::Postgresql,
+        count: 800,
+    },
+    Row {
+        name: "wordpress",
+        cluster: WORDPRESS.with(NO_FILTER),
+        on_debian: "serve_wordpress",
+        workload: Workload::Page(WORDPRESS_PAGE),
+        count: 24,
+    },
+    Row {
+        name: "django",
+        cluster: DJANGO.with(NO_FILTER),
+        on_debian: "serve_django",
+        workload: DJANGO_PAGE,
+        count: 160,
+    },
+];
+
+/// The figures of one pair, with a value for each round.
+#[derive(Debug, Default, Serialize)]
+struct Side {
+    rates: Vec<f64>,
+    /// For each transaction or page.
+    instructions: Vec<f64>,
+    /// Those of an idle second, which are subtracted.
+    idle: f64,
+    /// Of the last round.
+    profile: Vec<(String, f64)>,
+}
+
+#[derive(Debug, Default, Serialize)]
+struct TunedReport {
+    /// Each with Debian's side, and kodo's.
+    rows: Vec<(&'static str, [Side; 2])>,
+    /// The share of the busiest of four processors, for each round.
+    busiest: Vec<f64>,
+}
+
+/// Measures the rows with these names, so many times. Debian is installed below `target`.
+pub fn run(
+    times: usize,
+    names: &[String],
+    target: &Path,
+    mut progress: impl FnMut(&str),
+) -> Result<impl Report> {
+    hosts::obstacle().map_or(Ok(()), Err)?;
+    let is_chosen = |name: &str| names.iter().any(|chosen| chosen == name);
+    let counter = Counter::new()?;
+    let mut report = TunedReport::default();
+    for row in ROWS.iter().filter(|row| is_chosen(row.name)) {
+        progress(&format!("{}: kodo starts", row.name));
+        let story = boot(row.cluster, &counter, 1)?;
+        let sides = compare(&story, row, times, &counter, target, &mut progress);
+        story.measured();
+        report.rows.push((row.name, sides?));
+    }
+    if is_chosen("processors") {
+        progress("Django on four processors");
+        let story = boot(DJANGO, &counter, 4)?;
+        let shares = busiest_shares(&story, times, &counter);
+        story.measured();
+        report.busiest = shares?;
+    }
+    Ok(report)
+}
+
+/// The machines of both sides.
+pub(super) fn hardware(options: &mut Options) {
+    options.memory_mb = 1024;
+    options.volume_mb = 8192;
+    options.captures = false;
+    options.probe.every = Duration::from_secs(1);
+    options.probe.connect_only();
+}
+
+pub(super) fn client_of(lab: &Lab) -> Host {
+    Host::join(lab, "lan", "user", &["192.168.0.50/24"])
+}
+
+/// Boots a cluster, and waits until it serves.
+fn boot(cluster: Cluster, counter: &Counter, processors: u8) -> Result<Story> {
+    let story = Story::dark_from(cluster, profile::with_layout(read(cluster), "init"), |options| {
+        hardware(options);
+        counter.attach(options);
+        options.qemu_args.extend(["-smp".to_owned(), processors.to_string()]);
+    });
+    story.lab.power_on_all()?;
+    story.serving(START);
+    story.settled();
+    Ok(story)
+}
+
+fn compare(
+    story: &Story,
+    row: &Row,
+    times: usize,
+    counter: &Counter,
+    target: &Path,
+    progress: &mut impl FnMut(&str),
+) -> Result<[Side; 2]> {
+    let active = story.serving(START);
+    story.lab.hold_questions(true);
+    let ours = client_of(&story.lab);
+    let mut options = Options::default();
+    hardware(&mut options);
+    counter.attach(&mut options);
+    // Each pair has one busy machine now.
+    let prepare = |client: &Host| -> Result<()> {
+        row.workload.prepare(client)?;
+        row.workload.run(client, row.count, CONNECTIONS)
+    };
+    progress(&format!("{}: Debian starts, and both get their data", row.name));
+    let (debian, theirs) = std::thread::scope(|scope| -> Result<_> {
+        let prepared = scope.spawn(|| prepare(&ours).map_err(|error| error.to_string()));
+        let debian = Debian::serving(row.on_debian, target, options)?;
+        let theirs = client_of(&debian.0);
+        prepare(&theirs)?;
+        prepared.join().map_err(|_| "a thread has panicked")??;
+        Ok((debian, theirs))
+    })?;
+    let pairs = [(&debian.0, &theirs, "node1"), (&story.lab, &ours, &*active)];
+    let mut meters = Vec::new();
+    for (lab, _, node) in pairs {
+        meters.push(Meter::new(counter, lab, node, IDLE)?);
+        lab.nodes().try_for_each(|node| lab.pause(node))?;
+    }
+    let mut sides = <[Side; 2]>::default();
+    for round in 1..=times {
+        for (((lab, client, node), meter), side) in pairs.into_iter().zip(&meters).zip(&mut sides) {
+            lab.nodes().try_for_each(|node| lab.resume(node))?;
+            let counts = meter.count(|| {
+                let start = Instant::now();
+                row.workload.run(client, row.count, CONNECTIONS)?;
+                side.rates.push(row.count as f64 / start.elapsed().as_secs_f64());
+                Ok(row.count as f64)
+            })?;
+            side.instructions.push(counts.values().sum());
+            side.idle = meter.idle();
+            if round == times {
+                let layout = profile::ask(client, node, [b'L', 0])?;
+                side.profile = Layout::parse(&layout, &target.join("node")).busiest(&counts);
+            }
+            lab.nodes().try_for_each(|node| lab.pause(node))?;
+        }
+        let figures = sides
+            .each_ref()
+            .map(|side| (side.rates[round - 1], side.instructions[round - 1] / 1e6));
+        progress(&format!("{}: round {round} of {times}: {figures:.1?}", row.name));
+    }
+    Ok(sides)
+}
+
+/// Saturates the Django example on four processors.
+fn busiest_shares(story: &Story, times: usize, counter: &Counter) -> Result<Vec<f64>> {
+    let meter = Meter::new(counter, &story.lab, &story.serving(START), IDLE)?;
+    let client = client_of(&story.lab);
+    let round = || meter.count(|| DJANGO_PAGE.run(&client, 320, 32).map(|()| 1.0));
+    let share = |counts: Counts| {
+        let mut processors = [0.0; 4];
+        counts.iter().for_each(|((processor, _), count)| processors[*processor] += count);
+        processors.into_iter().fold(0.0, f64::max) / counts.values().sum::<f64>()
+    };
+    round()?;
+    (0..times).map(|_| round().map(share)).collect()
+}
+
+impl fmt::Display for TunedReport {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        for (name, sides) in &self.rows {
+            writeln!(f, "{name:<52}{:>9}{:>9}{:>7}", "Debian", "kodo", "ratio")?;
+            let rates = sides.each_ref().map(|side| median(side.rates.clone()));
+            let idle = sides.each_ref().map(|side| side.idle / 1e6);
+            let millions = sides.each_ref().map(|side| median(side.instructions.clone()) / 1e6);
+            for (what, [debian, kodo]) in [
+                ("a second", rates),
+                ("million instructions for each", millions),
+                ("those of an idle second", idle),
+            ] {
+                writeln!(f, "  {what:<50}{debian:>9.2}{kodo:>9.2}{:>7.2}", kodo / debian)?;
+            }
+            for (side, indent) in sides.iter().zip([9, 18]) {
+                for (function, count) in &side.profile {
+                    writeln!(f, "    {function:<48.46}{:>indent$.2}", count / 1e6)?;
+                }
+            }
+        }
+        if !self.busiest.is_empty() {
+            let share = median(self.busiest.clone());
+            writeln!(
+                f,
+                "Django on four processors: the busiest has {share:.2} of the instructions"
+            )?;
+        }
+        Ok(())
+    }
+}
