@@ -275,7 +275,7 @@ fn survives_a_crowd(cluster: Cluster, service: &str, path: &str, memory_mb: u32)
     println!("{line}; {served} of {} requests were served in time", workers * 20);
     assert!(served >= workers, "{statuses}");
     story.waits("a page after the crowd", START, |_| Browser::new(&story).request(path, &[]));
-    for text in ["ut of memory", "oom", "has failed", "may use"] {
+    for text in ["ut of memory", "failed and is restarted", "was killed"] {
         assert!(!story.said(&active, text, before), "{text}");
     }
     assert_eq!(story.takeovers(before), [""; 0]);

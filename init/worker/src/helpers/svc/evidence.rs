@@ -82,6 +82,11 @@ impl Sample {
         self.connections.len().try_into().unwrap_or(u32::MAX)
     }
 
+    /// The number of connections that it has accepted, and not closed.
+    pub(super) fn held(&self) -> u32 {
+        self.connections.iter().map(|socket| u32::from(socket.user.is_some())).sum()
+    }
+
     /// Finds the connection whose socket has this cookie.
     fn find(&self, cookie: u64) -> Option<&Socket> {
         let at =
@@ -121,8 +126,6 @@ pub(super) fn open_requests(selected: impl Fn(&Socket) -> bool) -> Result<u64> {
 /// Numbers of connections, by what the service did with them between two samples.
 #[derive(Debug, Default)]
 struct Traffic {
-    /// It has them open.
-    held: u32,
     /// It wrote to them.
     written: u32,
     /// It read part of an upload from them.
@@ -152,7 +155,6 @@ fn traffic(before: &Sample, after: &Sample) -> Traffic {
         count.written += u32::from(new.written > old.map_or(0, |old| old.written));
         count.uploads +=
             u32::from(new.user.is_some() && new.read >= old.map_or(0, |old| old.read) + UPLOAD);
-        count.held += u32::from(new.user.is_some());
         *match (new.state, new.user) {
             (State::Closed, _) => match old {
                 Some(Socket { state: State::Closed, .. }) => continue,
@@ -175,6 +177,23 @@ fn traffic(before: &Sample, after: &Sample) -> Traffic {
     count
 }
 
+/// Whether a service whose workers were all taken has since let clients go, and accepted others in their place.
+/// That may be the only trace of its answers, because a proxy resets each connection that it has finished with.
+pub(super) fn has_moved_on(before: &Sample, after: &Sample) -> bool {
+    let is_held = |socket: &&Socket| socket.user.is_some();
+    let has_queue = |sample: &Sample| {
+        sample
+            .connections
+            .iter()
+            .any(|socket| socket.user.is_none() && socket.state != State::Closed)
+    };
+    let is_new = |socket: &Socket| before.find(socket.cookie).filter(is_held).is_none();
+    has_queue(before)
+        && has_queue(after)
+        && after.held() <= before.held()
+        && after.connections.iter().filter(is_held).any(is_new)
+}
+
 /// Decides from two samples why a service has failed its health check with this symptom.
 /// `fruitless` is the processor time that it has used since it last served a client. The first
 /// matching rule decides.
@@ -195,7 +214,7 @@ pub(super) fn judge(
         after.datagrams.zip(before.datagrams).map_or(0, |(new, old)| new.saturating_sub(old));
     let answers_udp = !grown(|sample| sample.used).is_zero()
         && u128::from(sent) * 1000 > u128::from(DATAGRAMS) * window.as_millis();
-    let connections = count.held;
+    let connections = after.held();
     let (serving, full) = (Finding::Serving { connections }, Finding::Full { connections });
     match symptom {
         Symptom::Closed | Symptom::Unavailable if connections < CROWD => Finding::Stuck,
@@ -214,6 +233,7 @@ pub(super) fn judge(
         _ if running.max(started) >= CROWD as usize && fruitless < CROWD_SPIN => Finding::Starved,
         // What it writes to a client that has given up leaves no trace, but the end of the connection does.
         _ if is_busy && count.closed > 0 => full,
+        _ if is_busy && has_moved_on(before, after) => serving,
         _ if is_busy => Finding::Spinning,
         _ if grown(|sample| sample.starved) * 2 >= window => Finding::Starved,
         _ if grown(|sample| sample.stalled) * 2 >= window => Finding::Stalled,
@@ -334,6 +354,26 @@ mod tests {
         let after = Sample { at: SECOND, used: SECOND, ..server.sample(Doing::Runs) };
         let finding = judge(Symptom::Silent, &before, &after, SPIN);
         assert_eq!(finding, Finding::Full { connections: 9 });
+    }
+
+    #[test]
+    fn full_server_that_replaces_a_client_does_not_spin() {
+        for (lets_go, expected) in
+            [(false, Finding::Spinning), (true, Finding::Serving { connections: 10 })]
+        {
+            let mut server = Server::new();
+            server.clients.push(TcpStream::connect(server.listener.local_addr().unwrap()).unwrap());
+            let before = server.sample(Doing::Runs);
+            if lets_go {
+                // A client that closes with unread data sends a reset.
+                server.accepted[0].write_all(b"!").unwrap();
+                server.clients.remove(0).peek(&mut [0]).unwrap();
+                server.accepted.remove(0).read(&mut [0]).unwrap_err();
+            }
+            server.accepted.push(server.listener.accept().unwrap().0);
+            let after = Sample { at: SECOND, used: SECOND, ..server.sample(Doing::Runs) };
+            assert_eq!(judge(Symptom::Silent, &before, &after, SPIN), expected);
+        }
     }
 
     #[test]

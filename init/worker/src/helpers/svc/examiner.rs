@@ -17,13 +17,15 @@ use kodo_sys::threads::{self, Doing};
 use kodo_sys::{Result, clock};
 
 use super::cgroup::{Tree, read_number};
-use super::evidence::{Sample, judge};
+use super::evidence::{Sample, has_moved_on, judge};
 use crate::helpers::Index;
 
 /// The shortest time between the two samples of an examination.
 const WINDOW: Duration = Duration::from_millis(250);
 /// An older sample is from before the present trouble, if the health check runs as often as usual.
 const RECENT: Duration = Duration::from_secs(4);
+/// A sample is kept for this long, because slow requests may not end within [`WINDOW`].
+const KEPT: Duration = Duration::from_secs(120);
 /// A `Serving` finding is cached for this long per socket of the service, up to `VALID_AT_MOST`.
 /// Listing the sockets after each failed check would take processor time from a busy service, and
 /// so make further checks fail.
@@ -97,7 +99,7 @@ impl Examiner {
                 is_loaded = true;
                 let _ = Index::of_this_kernel().load_with_dependencies("tcp_diag");
             }
-            self.last.retain(|(_, sample, ..)| now < sample.at + RECENT);
+            self.last.retain(|(_, sample, ..)| now < sample.at + KEPT);
             // If the process that runs the checks is stopped, their failures prove nothing about
             // the services. PID 1 restarts that process.
             wanted.retain(|_| !threads::of(&self.tree.checks()).contains(&Doing::Stopped));
@@ -133,17 +135,25 @@ impl Examiner {
         {
             return Ok(*finding);
         }
-        let (before, served) = match last.map(|at| self.last.swap_remove(at)) {
-            Some((_, sample, served, _)) => (sample, served),
-            None => {
+        let last = last.map(|at| self.last.swap_remove(at));
+        let (before, served, earlier) = match last {
+            Some((_, sample, served, _)) if clock::boottime() < sample.at + RECENT => {
+                (sample, served, None)
+            }
+            earlier => {
                 let first = sample()?;
                 let used = first.used;
-                (first, used)
+                (first, used, earlier.map(|(_, sample, ..)| sample))
             }
         };
         clock::sleep((before.at + WINDOW).saturating_sub(clock::boottime()));
         let after = sample()?;
-        let finding = judge(symptom, &before, &after, after.used.saturating_sub(served));
+        let finding = match judge(symptom, &before, &after, after.used.saturating_sub(served)) {
+            Finding::Spinning if earlier.is_some_and(|earlier| has_moved_on(&earlier, &after)) => {
+                Finding::Serving { connections: after.held() }
+            }
+            finding => finding,
+        };
         let is_fruitless = matches!(finding, Finding::Starved | Finding::Spinning);
         let served = if is_fruitless { served } else { after.used };
         self.last.push((id, after, served, finding));
