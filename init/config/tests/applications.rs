@@ -78,6 +78,7 @@ fn probable_mistakes_get_a_warning() {
             "that of a published example: A",
         ),
         ("persistent = {", "persistent = { \"/a\" = \"/data/wp-content\",", "keeps both"),
+        ("\"mariadb\", \"wordpress\"", "\"wordpress\", \"mariadb\"", "`start_early` has no effect"),
     ] {
         let warns = |text: &str| {
             let cluster = Cluster::parse("a.toml", text, &|_, _| Ok(String::new())).unwrap();

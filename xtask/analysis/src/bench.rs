@@ -95,6 +95,12 @@ enum What {
     },
     /// Instructions of an idle node and of a connection beside keepalived, by process and function; needs root and wrk
     Cost {
+        /// Rounds, each with all products
+        #[arg(long, default_value_t = 1)]
+        times: usize,
+        /// Also measure the image that another kodo command builds
+        #[arg(long, value_name = "KODO")]
+        beside: Option<PathBuf>,
         /// Leave out the pair with a proxy
         #[arg(long)]
         no_proxy: bool,
@@ -227,10 +233,13 @@ pub(crate) fn run(args: &Args, common: Common) -> Result {
             let beat = std::time::Duration::from_millis(heartbeat);
             show("balancer", &bench::balancer(times.get(), beat, progress)?)
         }
-        What::Cost { no_proxy, ref pairs, ref sides } => {
+        What::Cost { times, ref beside, no_proxy, ref pairs, ref sides } => {
             let mut pairs = pairs.clone();
             pairs.retain(|pair| !no_proxy || pair != "proxy");
-            show("cost", &bench::cost(&pairs, sides, &target(), progress)?)
+            show(
+                "cost",
+                &bench::cost(times, &pairs, sides, beside.as_deref(), &target(), progress)?,
+            )
         }
         What::Application { times, ref rows, ref beside, ref sides } => {
             if rows.iter().any(|row| !["failover", "pacemaker"].contains(&row.as_str())) {

@@ -18,7 +18,7 @@ pub use self::pairs::PAIRS;
 use self::pairs::{Load, Pair};
 use self::report::{CostReport, Measured, Profile, Row};
 use super::profile::{self, Counter, Counts, Layout};
-use super::{Result, answered_by, image, steady, wrk};
+use super::{Result, answered_by, image, other_image, steady, wrk};
 use crate::Report;
 
 const VIP: Ipv4Addr = Ipv4Addr::new(192, 168, 0, 33);
@@ -30,11 +30,16 @@ const ENTRIES: u64 = 500_000;
 
 /// What can be measured: kodo, keepalived as Debian installs it, and keepalived after an expert's tuning.
 pub const SIDES: [&str; 3] = ["kodo", "keepalived", "tuned"];
+/// The image that another `kodo` command builds.
+const OTHER: &str = "other";
 
-/// Measures some of [`PAIRS`] and [`SIDES`]. `target` has the checkout's build results.
+/// Measures some of [`PAIRS`] and [`SIDES`] in turn, so many times, and also the image of the command
+/// `beside`. `target` has the checkout's build results.
 pub fn run(
+    times: usize,
     pairs: &[String],
     sides: &[String],
+    beside: Option<&Path>,
     target: &Path,
     mut report: impl FnMut(&str),
 ) -> Result<impl Report> {
@@ -47,8 +52,10 @@ pub fn run(
             counter.attach(options);
             options.qemu_args.extend(["-smp".to_owned(), pair.processors.to_string()]);
         };
-        let file = std::fs::read_to_string(boot_json(pair.cluster).with_file_name("cluster.toml"))?;
-        let cluster = kodo_config::Cluster::parse("", &file, &|_, _| Err(String::new()))
+        let file = boot_json(pair.cluster).with_file_name("cluster.toml");
+        let other = beside.map(|command| other_image(command, &file)).transpose()?;
+        let text = std::fs::read_to_string(file)?;
+        let cluster = kodo_config::Cluster::parse("", &text, &|_, _| Err(String::new()))
             .map_err(|_| "not a cluster file")?;
         let run = Run {
             pair: &pair,
@@ -57,11 +64,19 @@ pub fn run(
             sync_id: cluster.cluster_id().to_le_bytes()[0].max(1),
         };
         let mut rows = Vec::from_iter(pair.rows.iter().map(|(what, _, aim)| Row::new(what, *aim)));
-        for side in SIDES.into_iter().filter(|side| sides.iter().any(|name| name == side)) {
+        let mut chosen: Vec<_> =
+            SIDES.into_iter().filter(|side| sides.iter().any(|name| name == side)).collect();
+        chosen.extend(beside.map(|_| OTHER));
+        for side in chosen.repeat(times) {
             report(&format!("{}: {side}", pair.name));
-            let measured = if side == "kodo" {
-                let boot = profile::with_layout(Boot::read(&boot_json(pair.cluster))?, "init");
-                let story = Story::dark_from(pair.cluster, boot, hardware);
+            let ours = match side {
+                "kodo" => Some(Boot::read(&boot_json(pair.cluster))?),
+                OTHER => other.clone(),
+                _ => None,
+            };
+            let measured = if let Some(boot) = ours {
+                let story =
+                    Story::dark_from(pair.cluster, profile::with_layout(boot, "init"), hardware);
                 let measured = run.measure(&story.lab);
                 story.measured();
                 measured?
@@ -77,9 +92,9 @@ pub fn run(
                 hardware(&mut options);
                 run.measure(&Lab::with(profile::with_layout(peer, image::INIT), options)?)?
             };
-            rows.iter_mut()
-                .zip(measured)
-                .for_each(|(row, measured)| _ = row.sides.insert(side, measured));
+            for (row, measured) in rows.iter_mut().zip(measured) {
+                row.add(side, measured);
+            }
         }
         all.extend(rows);
     }

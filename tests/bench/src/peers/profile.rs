@@ -216,8 +216,8 @@ impl Layout {
             }
         }
         for program in NODE {
-            let map =
-                kodo_program::compiled(&program, Effort::Release, target).with_extension("map");
+            let map = kodo_program::compiled(&program, Effort::Release, &target.join("node"))
+                .with_extension("map");
             layout.programs.insert(program.file_name(), functions(map));
         }
         layout

@@ -75,7 +75,7 @@ pub fn run(target: &Path, mut progress: impl FnMut(&str)) -> Result<impl Report>
     let mut options = Options::default();
     hardware(&mut options);
     let [received, sent] = ssh(&counter, home.path(), target, options)?;
-    let (layout, unknown) = (Layout::parse(&layout, &target.join("node")), Layout::default());
+    let (layout, unknown) = (Layout::parse(&layout, target), Layout::default());
     let rows = [
         ("a deploy", received, deploy, &layout),
         ("an export", sent, export, &layout),

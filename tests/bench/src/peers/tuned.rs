@@ -151,31 +151,32 @@ fn compare(
     progress: &mut impl FnMut(&str),
 ) -> Result<[Side; 2]> {
     let active = story.serving(START);
-    story.lab.hold_questions(true);
     let ours = client_of(&story.lab);
     let mut options = Options::default();
     hardware(&mut options);
     counter.attach(&mut options);
-    // Each pair has one busy machine now.
-    let prepare = |client: &Host| -> Result<()> {
+    // Of two idle periods, the quieter one counts: an application may still load its code in the first,
+    // and a database may still write its data in the second.
+    let prepare = |lab: &Lab, client: &Host, node: &str| -> Result<Meter<'_>> {
+        let before = Meter::new(counter, lab, node, IDLE)?;
         row.workload.prepare(client)?;
-        row.workload.run(client, row.count, CONNECTIONS)
+        row.workload.run(client, row.count, CONNECTIONS)?;
+        let after = Meter::new(counter, lab, node, IDLE)?;
+        lab.nodes().try_for_each(|node| lab.pause(node))?;
+        Ok(if before.idle() < after.idle() { before } else { after })
     };
     progress(&format!("{}: Debian starts, and both get their data", row.name));
-    let (debian, theirs) = std::thread::scope(|scope| -> Result<_> {
-        let prepared = scope.spawn(|| prepare(&ours).map_err(|error| error.to_string()));
+    let (debian, theirs, meters) = std::thread::scope(|scope| -> Result<_> {
+        let lab = &story.lab;
+        let prepared =
+            scope.spawn(|| prepare(lab, &ours, &active).map_err(|error| error.to_string()));
         let debian = Debian::serving(row.on_debian, target, options)?;
         let theirs = client_of(&debian.0);
-        prepare(&theirs)?;
-        prepared.join().map_err(|_| "a thread has panicked")??;
-        Ok((debian, theirs))
+        let meter = prepare(&debian.0, &theirs, "node1")?;
+        let meters = [meter, prepared.join().map_err(|_| "a thread has panicked")??];
+        Ok((debian, theirs, meters))
     })?;
     let pairs = [(&debian.0, &theirs, "node1"), (&story.lab, &ours, &*active)];
-    let mut meters = Vec::new();
-    for (lab, _, node) in pairs {
-        meters.push(Meter::new(counter, lab, node, IDLE)?);
-        lab.nodes().try_for_each(|node| lab.pause(node))?;
-    }
     let mut sides = <[Side; 2]>::default();
     for round in 1..=times {
         for (((lab, client, node), meter), side) in pairs.into_iter().zip(&meters).zip(&mut sides) {
@@ -190,7 +191,7 @@ fn compare(
             side.idle = meter.idle();
             if round == times {
                 let layout = profile::ask(client, node, [b'L', 0])?;
-                side.profile = Layout::parse(&layout, &target.join("node")).busiest(&counts);
+                side.profile = Layout::parse(&layout, target).busiest(&counts);
             }
             lab.nodes().try_for_each(|node| lab.pause(node))?;
         }

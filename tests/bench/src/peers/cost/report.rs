@@ -5,6 +5,8 @@ use std::fmt;
 
 use serde::Serialize;
 
+use super::OTHER;
+
 /// Processes and functions that are printed for each row. The JSON has all.
 const SHOWN: usize = 12;
 
@@ -19,12 +21,20 @@ pub(super) struct Measured {
     pub(super) profile: Profile,
 }
 
+impl Measured {
+    /// The instructions of the busiest processor.
+    fn total(&self) -> f64 {
+        self.processors.iter().copied().fold(0.0, f64::max)
+    }
+}
+
 #[derive(Debug, Serialize)]
 pub(super) struct Row {
     what: &'static str,
     /// The highest ratio to keepalived's that is aimed at.
     aim: Option<f64>,
-    pub(super) sides: BTreeMap<&'static str, Measured>,
+    /// The rounds of each side, sorted by their totals.
+    sides: BTreeMap<&'static str, Vec<Measured>>,
 }
 
 #[derive(Debug, Serialize)]
@@ -35,8 +45,19 @@ impl Row {
         Row { what, aim, sides: BTreeMap::new() }
     }
 
+    pub(super) fn add(&mut self, side: &'static str, measured: Measured) {
+        let rounds = self.sides.entry(side).or_default();
+        rounds.push(measured);
+        rounds.sort_by(|one, other| one.total().total_cmp(&other.total()));
+    }
+
+    fn median(&self, side: &str) -> Option<&Measured> {
+        let rounds = self.sides.get(side)?;
+        rounds.get(rounds.len() / 2)
+    }
+
     fn total(&self, side: &str) -> Option<f64> {
-        self.sides.get(side)?.processors.iter().copied().reduce(f64::max)
+        self.median(side).map(Measured::total)
     }
 
     /// Prints the processes and the functions in which kodo exceeds keepalived most.
@@ -45,7 +66,7 @@ impl Row {
         let [mut processes, mut functions] = [(); 2].map(|()| BTreeMap::<String, [f64; 2]>::new());
         for (column, side) in ["keepalived", "kodo"].into_iter().enumerate() {
             for (process, own) in
-                self.sides.get(side).into_iter().flat_map(|measured| &measured.profile)
+                self.median(side).into_iter().flat_map(|measured| &measured.profile)
             {
                 for (function, count) in own {
                     processes.entry(process.clone()).or_default()[column] += count;
@@ -65,10 +86,12 @@ impl Row {
                 writeln!(f, "{theirs:10.0} {ours:10.0}    {name:.90}")?;
             }
         }
-        for (side, measured) in
-            self.sides.iter().filter(|(_, measured)| measured.processors.len() > 1)
-        {
-            writeln!(f, "  {side}, by processor: {:.0?}", measured.processors)?;
+        for side in self.sides.keys() {
+            if let Some(measured) =
+                self.median(side).filter(|measured| measured.processors.len() > 1)
+            {
+                writeln!(f, "  {side}, by processor: {:.0?}", measured.processors)?;
+            }
         }
         writeln!(f)
     }
@@ -79,20 +102,21 @@ impl fmt::Display for CostReport {
         self.0.iter().try_for_each(|row| row.write_profile(f))?;
         write!(
             f,
-            "{:<64}{:>11}{:>10}{:>10}{:>7}{:>7}",
-            "instructions of the active node", "keepalived", "tuned", "kodo", "ratio", "aim"
+            "{:<64}{:>11}{:>10}{OTHER:>10}{:>10}{:>7}{:>7}",
+            "median instructions of the active node", "keepalived", "tuned", "kodo", "ratio", "aim"
         )?;
         for row in &self.0 {
-            let [theirs, tuned, ours] = ["keepalived", "tuned", "kodo"].map(|side| row.total(side));
+            let [theirs, tuned, other, ours] =
+                ["keepalived", "tuned", OTHER, "kodo"].map(|side| row.total(side));
             let ratio = ours.zip(theirs).map(|(ours, theirs)| ours / theirs);
-            let [theirs, tuned, ours] = [theirs, tuned, ours]
+            let [theirs, tuned, other, ours] = [theirs, tuned, other, ours]
                 .map(|count| count.map_or(String::new(), |count| format!("{count:.0}")));
             let is_missed = ratio.zip(row.aim).is_some_and(|(ratio, aim)| ratio > aim);
             let [ratio, aim] = [ratio, row.aim]
                 .map(|ratio| ratio.map_or(String::new(), |ratio| format!("{ratio:.2}")));
             write!(
                 f,
-                "\n{:<64}{theirs:>11}{tuned:>10}{ours:>10}{ratio:>7}{aim:>7}{}",
+                "\n{:<64}{theirs:>11}{tuned:>10}{other:>10}{ours:>10}{ratio:>7}{aim:>7}{}",
                 row.what,
                 if is_missed { "  missed" } else { "" }
             )?;
