@@ -191,6 +191,14 @@ impl Vip {
         self.timer(now, jitter);
     }
 
+    /// Announces the VIP once, although it is not bound here. Leaves out the addresses of other
+    /// machines, and gives way to frames that still wait.
+    pub(crate) fn remind(&mut self, now: Now) {
+        if self.link && !self.bound() && !self.has_frames() {
+            self.queue_announcement(now, self.search.usable(Selection::NONE));
+        }
+    }
+
     /// Stops all packets at once, except for a search after a conflict.
     pub(crate) fn withdraw(&mut self, now: Now) {
         self.search.go_on(now, self.bound());

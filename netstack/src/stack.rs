@@ -304,6 +304,11 @@ impl Stack {
         self.vips.get_mut(vip).announce(now, &mut self.jitter);
     }
 
+    /// Announces a VIP once that is not bound here, so that its clients wait for it.
+    pub fn remind(&mut self, now: Now, vip: VipIndex) {
+        self.vips.get_mut(vip).remind(now);
+    }
+
     /// Stops all packets about a VIP at once and forgets its state, except for a conflict: that
     /// search goes on until the other machine is gone. [`Stack::defend`] is off again.
     pub fn withdraw(&mut self, now: Now, vip: VipIndex) {

@@ -334,6 +334,8 @@ pub struct Passage {
     pub shared: Now,
     /// Whether its group has balancers, whose connections have no socket.
     pub balanced: bool,
+    /// ARP and neighbour advertisements until this time.
+    pub announced: Now,
 }
 
 impl Passage {

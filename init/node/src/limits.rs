@@ -41,6 +41,9 @@ pub const LINGER: kodo_engine::Now = kodo_engine::Now::from_secs(10);
 /// Running requests get this long before their service is asked to stop for a restart or a move. New
 /// clients wait meanwhile.
 pub const DRAIN: kodo_engine::Now = LINGER;
+/// Time between two announcements of a VIP that no node serves during a planned move. Clients and
+/// routers give up on an address that does not resolve for 3 s.
+pub const REMINDER: kodo_engine::Now = kodo_engine::Now::from_millis(500);
 /// The longest time for which new clients wait while a service restarts. Linux gives up a connection
 /// after about as long.
 pub const DEFERRAL: kodo_engine::Now = kodo_engine::Now::from_secs(120);

@@ -15,6 +15,8 @@
 //! Guarded groups, and those with a volume or with services that learn of their promotion, must never run
 //! on two nodes at once. Their VIP *drains* instead: it keeps its connections, and answers no new client, who
 //! tries again. The services stop when the running requests are answered, or after [`limits::DRAIN`].
+//! Meanwhile the holder, first the old one and then the new one, *reminds* the LAN of the VIP: a client or
+//! router that cannot resolve it would fail the waiting connections.
 //!
 //! Nothing is shared across a router, with NAT, or if a service has a balancer's port: the
 //! gate tells a balancer's connections by the absence of any socket. The engine decides who holds a
@@ -47,6 +49,8 @@ pub(crate) struct VipGate {
     flushing: bool,
     /// Its [`Action::DrainVip`] has no answer yet.
     draining: bool,
+    /// The group whose move keeps its clients waiting, and when the LAN is next reminded of the VIP.
+    reminder: Option<(GroupId, Now)>,
     /// The latest value that PID 1 got.
     passage: Passage,
 }
@@ -303,7 +307,30 @@ impl Node {
                 gate.holder = gate.holder.filter(|_| holder.is_some() || is_due_here);
                 self.cue(index, Cue::Over);
             }
+            self.remind(index, group);
         }
+    }
+
+    /// Announces a VIP now and then while its group moves, and no node serves it.
+    fn remind(&mut self, index: VipIndex, group: Option<GroupId>) {
+        let n = usize::from(index.0);
+        let moving = group.filter(|group| {
+            self.vips[n] != Vip::Up
+                && self.engine.moving_until(self.now, *group).is_some()
+                && self.drains_vip(index)
+        });
+        let next = self.now + limits::REMINDER;
+        self.gates[n].reminder = moving.map(|group| match self.gates[n].reminder {
+            Some((_, due)) if due > self.now => (group, due),
+            Some(_) => {
+                // The kernel answers for a VIP that is still bound, and a search must not be delayed.
+                if self.vips[n] == Vip::Down {
+                    self.netstack.remind(self.now, index);
+                }
+                (group, next)
+            }
+            None => (group, next),
+        });
     }
 
     /// Cancels the delayed stops of services whose group starts here again. A service that has
@@ -332,7 +359,8 @@ impl Node {
         let shared = gates.iter().filter_map(|gate| gate.shared);
         let stops = (0..).zip(&self.delayed_stops[..self.config.supervisor.services.len()]);
         let stops = stops.filter_map(|(n, stop)| Some(self.stop_time(ServiceIndex(n), (*stop)?)));
-        shared.map(|(_, until)| until).chain(stops).min()
+        let reminders = gates.iter().filter_map(|gate| gate.reminder).map(|(_, due)| due);
+        shared.map(|(_, until)| until).chain(stops).chain(reminders).min()
     }
 
     /// When a delayed stop is due. Running requests postpone it to its limit.
@@ -365,6 +393,10 @@ impl Node {
                     None => Now::ZERO,
                 },
                 balanced: shared.is_some() && gate.balanced,
+                announced: gate
+                    .reminder
+                    .and_then(|(group, _)| self.engine.moving_until(self.now, group))
+                    .unwrap_or(Now::ZERO),
             };
             if passage != gate.passage {
                 gate.passage = passage;

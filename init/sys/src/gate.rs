@@ -47,12 +47,15 @@ struct Slot {
     neighbour: AtomicU64,
     /// Not zero if segments without any socket belong to a balancer.
     balanced: AtomicU64,
+    /// Until this time, ARP and neighbour advertisements for the VIP go out, even if nothing else passes.
+    announced: AtomicU64,
 }
 
 const UNTIL: i16 = offset(std::mem::offset_of!(Slot, until));
 const SHARED: i16 = offset(std::mem::offset_of!(Slot, shared));
 const NEIGHBOUR: i16 = offset(std::mem::offset_of!(Slot, neighbour));
 const BALANCED: i16 = offset(std::mem::offset_of!(Slot, balanced));
+const ANNOUNCED: i16 = offset(std::mem::offset_of!(Slot, announced));
 
 #[allow(clippy::cast_possible_truncation, clippy::cast_possible_wrap, reason = "a slot is small")]
 const fn offset(bytes: usize) -> i16 {
@@ -270,6 +273,14 @@ impl Slots {
     /// If there is no such slot: a bug.
     pub fn set_balanced(&self, slot: usize, balanced: bool) {
         self.slot(slot).balanced.store(balanced.into(), Ordering::Relaxed);
+    }
+
+    /// Lets ARP and neighbour advertisements for the VIP in a slot go out until this time.
+    ///
+    /// # Panics
+    /// If there is no such slot: a bug.
+    pub fn set_announced(&self, slot: usize, until: Duration) {
+        self.slot(slot).announced.store(nanos(until), Ordering::Relaxed);
     }
 
     fn slot(&self, slot: usize) -> &Slot {

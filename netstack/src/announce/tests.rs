@@ -560,3 +560,20 @@ fn a_late_timer_does_not_catch_up() {
     story.drain();
     assert_eq!(story.announced(), [0, 600_000]);
 }
+
+#[test]
+fn a_reminder_is_sent_once_and_never_for_a_strangers_address() {
+    for (address, frames) in [("192.168.0.33", 2), ("fd00::33", 1)] {
+        let mut story = Story::new(address, 1);
+        story.vip.remind(story.at());
+        story.drain();
+        story.run(60_000);
+        assert_eq!(story.said, [(0, Said::Here)].repeat(frames));
+        story.probe();
+        story.claimed(Claimant::Stranger(STRANGER));
+        story.said.clear();
+        story.vip.remind(story.at());
+        story.drain();
+        assert_eq!(story.said, []);
+    }
+}

@@ -6,7 +6,9 @@ use core::time::Duration;
 
 use kodo_node::io::{Passage, VipIndex};
 
-use crate::packet::Mac;
+use crate::cluster;
+use crate::machine::Machine;
+use crate::packet::{self, Mac, Packet};
 use crate::story::Vip;
 use crate::world::World;
 
@@ -31,6 +33,11 @@ impl Gate {
 
     pub(crate) fn is_open(&self, local: Duration) -> bool {
         local < self.passage.until
+    }
+
+    /// Whether ARP for the VIP goes out.
+    pub(crate) fn announces(&self, local: Duration) -> bool {
+        self.is_open(local) || local < self.passage.announced
     }
 
     /// Whether existing connections pass, even if it is closed.
@@ -78,6 +85,22 @@ impl World {
             self.set_tenure(id, group, true);
         } else if passage.until.is_zero() && gate.is_shared(local) {
             self.set_tenure(id, group, false);
+        }
+    }
+
+    /// A machine that announces a VIP without serving it must be the only one that speaks for it.
+    pub(crate) fn check_reminder(&mut self, id: usize, frame: &[u8]) {
+        let Packet::Arp(arp) = packet::parse(frame) else { return };
+        let Some(group) = cluster::group_of(arp.sender) else { return };
+        let now = self.now();
+        let own = &self.machines[id];
+        if own.kernel.passes(group, own.clock.local(now)) || self.checks.has_declared_dead() {
+            return;
+        }
+        let announces =
+            |machine: &&Machine| machine.kernel.gates[group].announces(machine.clock.local(now));
+        if self.machines.iter().filter(announces).count() > 1 {
+            self.checks.broken("1", now, "a VIP that moves is announced by two machines");
         }
     }
 

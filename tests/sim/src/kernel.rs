@@ -147,7 +147,8 @@ impl Kernel {
         let Packet::Arp(arp) = packet::parse(frame) else {
             return true;
         };
-        cluster::group_of(arp.sender).is_none_or(|group| self.passes(group, local))
+        cluster::group_of(arp.sender)
+            .is_none_or(|group| self.gates.get(group).is_some_and(|gate| gate.announces(local)))
     }
 
     /// Whether PID 1's packet socket lets a frame through.

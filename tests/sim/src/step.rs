@@ -292,6 +292,7 @@ impl World {
                 self.story.digest(now, id, bytes);
                 let machine = &self.machines[id];
                 if machine.kernel.passes_out(machine.clock.local(now), bytes) {
+                    self.check_reminder(id, bytes);
                     self.send(id, port.0, bytes);
                 }
             }

@@ -19,6 +19,7 @@ use super::outbox::Queued;
 use crate::config::Config;
 use crate::group::{self, Member};
 use crate::limits;
+use crate::surface::{Phase, Reason};
 use crate::types::{GroupId, Now, ResourceId};
 
 /// The deadlines that the gates were given last.
@@ -134,6 +135,15 @@ impl Engine {
         if let Some(until) = self.gates_end(now) {
             self.set_gate(resource, until);
         }
+    }
+
+    /// The end of the lease, while a group that this node holds starts or stops for a planned move.
+    pub fn moving_until(&self, now: Now, id: GroupId) -> Option<Now> {
+        let own = self.groups.get(id.index())?;
+        let is_moving = matches!(own.phase, Phase::Starting | Phase::Stopping)
+            && matches!(own.reason, Reason::Move | Reason::Failback | Reason::Shutdown)
+            && own.claim.may_act();
+        self.gates_end(now).filter(|_| is_moving)
     }
 
     pub(super) fn close_gate(&mut self, now: Now, resource: ResourceId) {

@@ -62,6 +62,7 @@ impl Gate {
 /// the gate closes.
 fn write_passage(slots: &Slots, slot: usize, passage: Passage) {
     slots.set_balanced(slot, passage.balanced);
+    slots.set_announced(slot, passage.announced);
     slots.share(slot, passage.neighbour, passage.shared);
     slots.set(slot, passage.until);
 }

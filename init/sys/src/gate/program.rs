@@ -24,6 +24,7 @@
 //! | closed, not shared | | sent back if the holder forwarded them, else dropped | the same |
 //!
 //! If the neighbour is `ff:ff:ff:ff:ff:ff`, no node takes new connections yet: nothing is forwarded.
+//! Clients only wait for an address that resolves, so ARP and advertisements have a second deadline.
 //!
 //! While a VIP is shared, a node accepts every segment that the other one forwards. So for a new
 //! connection that reaches the old node, only the new node's gate decides: once it is open, the new
@@ -41,7 +42,7 @@ use std::os::fd::{AsRawFd, BorrowedFd};
 use Register::{R0, R1, R2, R3, R4, R5, R6, R7, R8, R9, R10};
 
 pub(super) use self::deferral::deferral;
-use super::{BALANCED, NEIGHBOUR, SHARED, UNTIL, shortcut};
+use super::{ANNOUNCED, BALANCED, NEIGHBOUR, SHARED, UNTIL, shortcut};
 use crate::bpf::Hook;
 use crate::bpf::code::{Code, Function, Instruction, Label, Register, Size, When};
 
@@ -182,6 +183,7 @@ pub(super) fn program(hook: Hook, tables: Tables<'_>, peerings: bool) -> Vec<Ins
         code.go_if(R8, When::NotEqual, in_order(0x0806), pass);
         read(&mut code, ARP_SENDER, 4, ADDRESS_IPV4, pass);
         find_ipv4(&mut code, tables, pass);
+        go_if_announced(&mut code, pass);
         drop_if_closed(&mut code, drop);
     }
     code.go(pass);
@@ -216,18 +218,25 @@ pub(super) fn program(hook: Hook, tables: Tables<'_>, peerings: bool) -> Vec<Ins
     go_if_alone(&mut code, plain);
     speak(&mut code, hook, &TCP_IPV6, plain, ends);
     code.place(plain);
-    drop_if_closed(&mut code, drop);
-    // Neighbour discovery for a VIP may have other addresses in its IPv6 header.
-    code.place(discovery);
     if hook == Hook::Egress {
-        for (offset, value) in [(6, ICMP6), (40, ADVERTISEMENT)] {
-            field(&mut code, offset, Size::Byte, pass);
-            code.load(R8, Size::Byte, R10, FIELD);
-            code.go_if(R8, When::NotEqual, value, pass);
-        }
+        // Neighbour discovery for a VIP may have other addresses in its IPv6 header.
+        let (closed, target) = (code.label(), code.label());
+        drop_if_closed(&mut code, closed);
+        code.place(discovery);
+        go_unless_advertisement(&mut code, pass);
+        code.go(target);
+        code.place(closed);
+        go_unless_advertisement(&mut code, drop);
+        go_if_announced(&mut code, target);
+        code.go(drop);
+        code.place(target);
         read(&mut code, TARGET, 16, ADDRESS, pass);
         find(&mut code, tables, pass);
+        go_if_announced(&mut code, pass);
         drop_if_closed(&mut code, drop);
+    } else {
+        drop_if_closed(&mut code, drop);
+        code.place(discovery);
     }
 
     code.place(pass);
@@ -405,6 +414,25 @@ fn drop_if_closed(code: &mut Code, drop: Label) {
     code.load(R0, Size::Double, R10, NOW);
     code.load(R1, Size::Double, R9, UNTIL);
     code.go_if_register(R0, When::AtLeast, R1, drop);
+}
+
+/// Emits a jump to `to` if ARP and advertisements for the VIP in R9 pass a closed gate.
+fn go_if_announced(code: &mut Code, to: Label) {
+    code.load(R0, Size::Double, R10, NOW);
+    code.load(R1, Size::Double, R9, ANNOUNCED);
+    let over = code.label();
+    code.go_if_register(R0, When::AtLeast, R1, over);
+    code.go(to);
+    code.place(over);
+}
+
+/// Emits a jump to `to` unless the IPv6 packet is a neighbour advertisement.
+fn go_unless_advertisement(code: &mut Code, to: Label) {
+    for (offset, value) in [(6, ICMP6), (40, ADVERTISEMENT)] {
+        field(code, offset, Size::Byte, to);
+        code.load(R8, Size::Byte, R10, FIELD);
+        code.go_if(R8, When::NotEqual, value, to);
+    }
 }
 
 /// Emits a jump to `to` if the TCP segment has SYN without ACK. A truncated segment passes.

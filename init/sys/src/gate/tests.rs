@@ -131,6 +131,26 @@ fn an_open_gate_passes_everything_and_a_closed_one_all_but_the_vip() {
 
 #[test]
 #[ignore = "needs root"]
+fn a_vip_that_is_only_announced_resolves_and_passes_nothing_else() {
+    let Some((gate, deadlines)) = gate(&vips()) else {
+        return;
+    };
+    let passing = |until| {
+        deadlines.set_announced(0, until);
+        deadlines.set_announced(1, until);
+        let frames = speaks().into_iter();
+        let passed =
+            frames.filter(|(inward, frame, _)| gate.try_frame(*inward, frame, 1).unwrap().0);
+        passed.map(|(_, _, what)| what).collect::<Vec<_>>()
+    };
+    let (arp, ndp) =
+        (["I have the VIP", "an announcement", "the VIP asks"], ["the VIP lives here"; 2]);
+    assert_eq!(passing(clock::boottime() + Duration::from_secs(60)), [&arp[..], &ndp].concat());
+    assert_eq!(passing(clock::boottime()), [""; 0]);
+}
+
+#[test]
+#[ignore = "needs root"]
 fn a_gate_closes_by_itself_and_not_before() {
     let Some((gate, deadlines)) = gate(&vips()) else {
         return;

@@ -4,7 +4,7 @@
 
 use std::process::Command;
 use std::sync::Mutex;
-use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::{Duration, Instant};
 
 use kodo_tests_lab::hosts::Host;
@@ -65,8 +65,10 @@ struct Results {
     longest: Duration,
 }
 
-/// Runs busy clients during `work`, and until each has had an answer after it.
-fn under_load(host: &Host, kind: &str, work: impl FnOnce()) -> Results {
+/// Runs busy clients during `work`, and until each has had an answer after it. `work` gets a function
+/// that waits until each client's present request has ended: TCP's pauses between two attempts grow so
+/// long that a request could otherwise wait through several changes.
+fn under_load(story: &Story, host: &Host, kind: &str, work: impl FnOnce(&dyn Fn())) -> Results {
     struct SetOnDrop<'a>(&'a AtomicBool);
     impl Drop for SetOnDrop<'_> {
         fn drop(&mut self) {
@@ -74,6 +76,15 @@ fn under_load(host: &Host, kind: &str, work: impl FnOnce()) -> Results {
         }
     }
     let (results, is_over) = (Mutex::new(Results::default()), AtomicBool::new(false));
+    let ended = [const { AtomicUsize::new(0) }; CLIENTS];
+    let await_clients = || {
+        for count in &ended {
+            let before = count.load(Ordering::Relaxed);
+            story.waits("a request's end", START, |_| {
+                (count.load(Ordering::Relaxed) > before).then_some(())
+            });
+        }
+    };
     let client = |client: usize| {
         for number in (0..).take_while(|_| !is_over.load(Ordering::Relaxed)) {
             let text = (number % 2 == 0).then(|| format!("{kind}-{client}-{number}"));
@@ -81,6 +92,7 @@ fn under_load(host: &Host, kind: &str, work: impl FnOnce()) -> Results {
             let answer = request(host, text.as_deref());
             let mut results = results.lock().expect("no panic");
             results.count += 1;
+            ended[client].fetch_add(1, Ordering::Relaxed);
             results.longest = results.longest.max(began.elapsed());
             match answer {
                 Ok(_) => results.acknowledged.extend(text),
@@ -94,7 +106,7 @@ fn under_load(host: &Host, kind: &str, work: impl FnOnce()) -> Results {
     std::thread::scope(|scope| {
         let _end = SetOnDrop(&is_over);
         (0..CLIENTS).for_each(|number| _ = scope.spawn(move || client(number)));
-        work();
+        work(&await_clients);
     });
     let results = results.into_inner().expect("no panic");
     let Results { count, failures, longest, .. } = &results;
@@ -121,19 +133,23 @@ fn django_loses_no_request_to_planned_changes() {
     story.serving(START);
     story.settled();
     let has_version = |version| assert_eq!(request(&host, None), Ok(format!("version {version}.")));
-    let moves = under_load(&host, "moves", || {
+    let moves = under_load(&story, &host, "moves", |await_clients| {
         for _ in 0..5 {
             assert_eq!(story.kodo(&["move", "site", &story.roles(START).1]).code, 0);
+            // Like a client that has never spoken to the VIP, or a router whose entry has expired.
+            host.ip("neighbour flush all");
             has_version(0);
+            await_clients();
         }
     });
-    let restarts = under_load(&host, "restarts", || {
+    let restarts = under_load(&story, &host, "restarts", |await_clients| {
         for service in ["django", "postgresql", "django", "django", "django"] {
             assert_eq!(story.kodo(&["restart", service]).code, 0);
             has_version(0);
+            await_clients();
         }
     });
-    let deploys = under_load(&host, "deploys", || {
+    let deploys = under_load(&story, &host, "deploys", |await_clients| {
         for version in 1..=10 {
             let old = format!("version {}.", version - 1);
             desk.write(URLS, &desk.read(URLS).replace(&old, &format!("version {version}.")));
@@ -143,9 +159,10 @@ fn django_loses_no_request_to_planned_changes() {
             }
             assert_eq!(apply(&story).code, 0);
             has_version(version);
+            await_clients();
         }
     });
-    let update = under_load(&host, "update", || {
+    let update = under_load(&story, &host, "update", |_| {
         assert_eq!(Desk::kodo(&story, &["update"], &new).code, 0);
         has_version(10);
     });
