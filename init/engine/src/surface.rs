@@ -75,6 +75,14 @@ pub enum Reason {
     Shutdown,
 }
 
+impl Reason {
+    /// Whether nothing has failed, so that there is time to hand the clients over.
+    #[must_use]
+    pub fn is_planned(self) -> bool {
+        matches!(self, Reason::Move | Reason::Failback | Reason::Shutdown)
+    }
+}
+
 /// The result of an action, or a change of a resource.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Report {

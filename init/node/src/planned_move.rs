@@ -84,10 +84,6 @@ impl DelayedStop {
     }
 }
 
-fn is_planned(reason: Reason) -> bool {
-    matches!(reason, Reason::Move | Reason::Failback | Reason::Shutdown)
-}
-
 /// Hardware addresses of other nodes, by node and by port of this node.
 pub(crate) type Neighbours = [[Option<[u8; 6]>; limits::PORTS]; kodo_engine::limits::NODES];
 
@@ -125,7 +121,7 @@ impl Node {
     /// Stops a VIP: at once, or after the time for its connections.
     pub(crate) fn leave_vip(&mut self, index: VipIndex, reason: Reason) {
         let n = usize::from(index.0);
-        let is_move = is_planned(reason) && self.vips[n] == Vip::Up;
+        let is_move = reason.is_planned() && self.vips[n] == Vip::Up;
         let is_inherited = core::mem::take(&mut self.gates[n].is_inherited);
         if is_move && self.is_anycast(index) {
             // It serves until the routers have heard of the withdrawal.
@@ -226,7 +222,7 @@ impl Node {
         if self.awaits_drain(service) {
             return self.awaiting_drain.insert(ServiceIndex(service.0));
         }
-        match self.clients_of(service).filter(|_| is_planned(reason)) {
+        match self.clients_of(service).filter(|_| reason.is_planned()) {
             Some(group) => {
                 self.delayed_stops[usize::from(service.0)] =
                     Some(DelayedStop { group, until: self.now + limits::LINGER, moved_at: None });

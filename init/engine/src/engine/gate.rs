@@ -17,9 +17,9 @@ use heapless::Vec;
 use super::Engine;
 use super::outbox::Queued;
 use crate::config::Config;
-use crate::group::{self, Member};
+use crate::group::{self, BanCause, Member};
 use crate::limits;
-use crate::surface::{Phase, Reason};
+use crate::surface::Phase;
 use crate::types::{GroupId, Now, ResourceId};
 
 /// The deadlines that the gates were given last.
@@ -141,9 +141,11 @@ impl Engine {
     pub fn moving_until(&self, now: Now, id: GroupId) -> Option<Now> {
         let own = self.groups.get(id.index())?;
         let is_moving = matches!(own.phase, Phase::Starting | Phase::Stopping)
-            && matches!(own.reason, Reason::Move | Reason::Failback | Reason::Shutdown)
+            && own.reason.is_planned()
             && own.claim.may_act();
-        self.gates_end(now).filter(|_| is_moving)
+        // An address that another machine uses must not be announced.
+        let is_contested = own.banned_until.is_some() && own.banned_for == BanCause::Taken;
+        self.gates_end(now).filter(|_| is_moving && !is_contested)
     }
 
     pub(super) fn close_gate(&mut self, now: Now, resource: ResourceId) {

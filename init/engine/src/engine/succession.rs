@@ -7,14 +7,14 @@ use super::Engine;
 use super::desired_state::Desired;
 use crate::claims::Hold;
 use crate::group::Member;
-use crate::surface::{MemberState, Phase, Reason};
+use crate::surface::{MemberState, Phase};
 use crate::types::{GroupId, NodeId, Now, ResourceId};
 
 impl Engine {
     /// The member that takes over a group which stops here as planned, while that member is well.
     pub fn successor(&self, id: GroupId) -> Option<NodeId> {
         let own = &self.groups[id.index()];
-        let planned = matches!(own.reason, Reason::Move | Reason::Failback | Reason::Shutdown);
+        let planned = own.reason.is_planned();
         let orderly = planned && own.phase == Phase::Stopping && self.role() == MemberState::Member;
         let assigned = self.plan.lines[id.index()].map(|line| line.nodes);
         let next = assigned?.without(self.config.me).iter().next()?;
@@ -62,7 +62,7 @@ impl Engine {
         self.group_of(resource).is_some_and(|id| {
             let own = &self.groups[id.index()];
             own.phase == Phase::Stopping
-                && matches!(own.reason, Reason::Move | Reason::Failback | Reason::Shutdown)
+                && own.reason.is_planned()
                 && !own.claim.may_act()
                 && self.is_planned_here(id)
         })

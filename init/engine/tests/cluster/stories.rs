@@ -320,7 +320,10 @@ fn a_stranger_that_was_there_first_sends_a_running_group_elsewhere() {
     // The node has removed the address before it reports the conflict.
     world.machines[A].acts[VIP.index()] = false;
     world.report(A, VIP, Report::Obstructed);
-    world.until("node2 serves", ms(1000), |w| w.serves(B));
+    world.until("node2 serves", ms(1000), |w| {
+        assert_eq!(w.engine(A).moving_until(w.now, WWW), None);
+        w.serves(B)
+    });
     assert_eq!(world.engine(A).group(WWW).bar, Some(Bar::Address));
     world.one_owner();
 }
