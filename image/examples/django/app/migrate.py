@@ -5,6 +5,7 @@ from time import sleep
 import django
 from django.core.management import call_command
 from django.db import OperationalError, connection
+from django.db.migrations.executor import MigrationExecutor
 
 NOT_READY: tuple[str, ...] = ("Connection refused", "the database system is")
 
@@ -16,4 +17,7 @@ while connection.connection is None:
         if not any(text in str(error) for text in NOT_READY):
             raise
         sleep(0.2)
-call_command("migrate", interactive=False, verbosity=0)
+# The command takes its time even if it has nothing to do.
+executor: MigrationExecutor = MigrationExecutor(connection)
+if executor.migration_plan(executor.loader.graph.leaf_nodes()):
+    call_command("migrate", interactive=False, verbosity=0)

@@ -66,8 +66,8 @@ struct Results {
 }
 
 /// Runs busy clients during `work`, and until each has had an answer after it. `work` gets a function
-/// that waits until each client's present request has ended: TCP's pauses between two attempts grow so
-/// long that a request could otherwise wait through several changes.
+/// that waits until each client's present request has ended: it could otherwise miss the moment between two
+/// changes, and wait through both.
 fn under_load(story: &Story, host: &Host, kind: &str, work: impl FnOnce(&dyn Fn())) -> Results {
     struct SetOnDrop<'a>(&'a AtomicBool);
     impl Drop for SetOnDrop<'_> {
@@ -129,6 +129,8 @@ fn django_loses_no_request_to_planned_changes() {
         disk.and_then(|file| file.set_len(file.metadata()?.len() + (400 << 20))).expect("room");
     }
     let host = Host::join(&story.lab, "lan", "clients", &["192.168.0.50/24"]);
+    // By default Linux makes no attempt between 35 s and 67 s, and an emulated move may end there.
+    host.sysctl("ipv4/tcp_syn_linear_timeouts", "60");
     story.lab.power_on_all().expect("power");
     story.serving(START);
     story.settled();
