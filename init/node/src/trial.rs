@@ -38,7 +38,7 @@ pub const FILTER: Now = Now::from_secs(6);
 const SETTLE: Now = Now::from_secs(5);
 /// A changed BGP session may still show as established for this long.
 const SETTLE_PEERS: Now = Now::from_secs(1);
-/// The limit for a helper's answer, for a check command, and for a service to take its reload signal.
+/// The limit for a helper's answer, and for a service to take its reload signal.
 const ANSWER: Now = Now::from_secs(60);
 /// The health checks that a service gets to pass one.
 const CHECKS: u32 = 3;
@@ -400,7 +400,8 @@ impl Node {
         match subject {
             Subject::Service(service, _) => {
                 let token = self.requests.token();
-                self.enter(subject, Phase::Checking(token), ANSWER);
+                // The command's own timeout limits it.
+                self.enter(subject, Phase::Checking(token), Now::MAX);
                 self.trial.ask(Task::Check(token, service));
             }
             Subject::Peers | Subject::Filter => self.apply(subject),

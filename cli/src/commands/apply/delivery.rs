@@ -247,6 +247,7 @@ impl<'a> Delivery<'a> {
             .map(|service| service.probe.interval + service.probe.timeout);
         let patience = started::restart_time(self.cluster)
             + CREATION
+            + service.check_timeout()
             + periods.max().unwrap_or_default() * PROBES;
         let mut reminded_at = None;
         let mut poll = || {

@@ -117,6 +117,13 @@ impl Service {
         arguments.is_some_and(|arguments| !arguments.is_empty())
     }
 
+    /// The time after which its check command has failed. That loads what a start loads, and shares
+    /// the processors with the running service.
+    #[must_use]
+    pub fn check_timeout(&self) -> Duration {
+        self.start_timeout.max(Duration::from_secs(60))
+    }
+
     /// [`Service::start_timeout`] before its recipe was improved. A file that was accepted with that
     /// time is not refused because of a longer default.
     pub(crate) fn released_start_timeout(&self) -> Duration {

@@ -129,12 +129,14 @@ impl Pid1 {
         // The node with the volume has the last word.
         check.is_partial |= has_volume && self.node.is_on_other_node(id);
         self.trial.check = Some((token, Check::Absent, Vec::new()));
-        if let Ok(memory) = kodo_channel::memory::encode(&check) {
-            self.processes.try_send_with(
-                Process::Svc,
-                &ToSvc::Check(token, id),
-                Some(memory.as_fd()),
-            );
+        let is_sent = kodo_channel::memory::encode(&check).is_ok_and(|memory| {
+            let order = ToSvc::Check(token, id);
+            self.processes.try_send_with(Process::Svc, &order, Some(memory.as_fd()))
+        });
+        if !is_sent {
+            self.trial.refusal =
+                Some("the node is too busy to run the check command: repeat the command".into());
+            self.answer_trial(News::Checked(token, Check::Failed));
         }
     }
 

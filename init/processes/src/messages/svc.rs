@@ -1,6 +1,7 @@
 //! Messages between PID 1 and the svc helper.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use kodo_node::Presence;
 use kodo_node::fact::Class;
@@ -64,6 +65,8 @@ pub struct CheckSetup {
     pub setup: ServiceSetup,
     /// Whether it lacks something that a start has, so that its failure proves nothing.
     pub is_partial: bool,
+    /// The time after which it has failed.
+    pub timeout: Duration,
 }
 
 /// The mark by which all nodes remember that a job without a volume has failed. `title` is `SERVICE/JOB`.

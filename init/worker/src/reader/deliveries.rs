@@ -164,14 +164,15 @@ fn check(
         return Ok(None);
     };
     let mut setup = setup.clone();
+    let timeout = service.check_timeout();
     if root.agent.as_ref().is_some_and(|agent| matches!(agent.provider, Provider::Ocf(_))) {
         setup.arguments.push(crate::agent::runner::VALIDATE.to_owned());
         // An agent may expect what its start has made.
-        return Ok(Some(CheckSetup { setup, is_partial: true }));
+        return Ok(Some(CheckSetup { setup, is_partial: true, timeout }));
     }
     let Some(launch) = service.check_command(start)? else { return Ok(None) };
     (setup.program, setup.arguments) = (launch.command, launch.arguments);
-    Ok(Some(CheckSetup { setup, is_partial: root.check_lacks_hook }))
+    Ok(Some(CheckSetup { setup, is_partial: root.check_lacks_hook, timeout }))
 }
 
 /// The digests of all services' files after the update, and a line for each that changes.

@@ -361,6 +361,14 @@ fn check_uses_the_new_arguments_and_only_an_unchanged_service_tries_files() {
 }
 
 #[test]
+fn check_has_the_new_start_timeout_but_at_least_a_minute() {
+    for (setting, seconds) in [("start_timeout = \"2s\"", 60), ("start_timeout = \"5min\"", 300)] {
+        let check = planned("", setting).services.remove(0).check.unwrap();
+        assert_eq!(check.timeout.as_secs(), seconds);
+    }
+}
+
+#[test]
 fn image_comparison_names_applied_certificates_and_tokens() {
     let listings = |certificate: &str| {
         let file = File { path: "tls/site.pem".into(), mode: 0o644, content: certificate.into() };

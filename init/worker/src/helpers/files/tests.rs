@@ -4,6 +4,7 @@
 mod roots;
 
 use std::fs;
+use std::time::Duration;
 
 use kodo_channel::memory::share;
 use kodo_config::files::File as Content;
@@ -72,11 +73,11 @@ fn plan(key: u8, site: &[Content]) -> Plan {
         image_at: "srv".into(),
         at: "srv".into(),
         listing: Some(Listing::of(site)),
-        check: setup
-            .duties
-            .service(WEB)
-            .cloned()
-            .map(|setup| CheckSetup { setup, is_partial: false }),
+        check: setup.duties.service(WEB).cloned().map(|setup| CheckSetup {
+            setup,
+            is_partial: false,
+            timeout: Duration::MAX,
+        }),
         can_reload: true,
         spare_index: None,
         spare_listing: None,

@@ -3,7 +3,6 @@
 
 use std::collections::VecDeque;
 use std::os::fd::AsFd as _;
-use std::time::Duration;
 
 use kodo_node::Presence;
 use kodo_node::io::{Exit, ServiceId, Token};
@@ -16,8 +15,6 @@ use super::output::Output;
 use super::runs::Owner;
 use super::service::{add_temporary_directory, descriptors};
 
-/// Time after which a check has failed. It is shorter than the node's own limit.
-const TIMEOUT: Duration = Duration::from_secs(50);
 /// The last lines of the output that are reported.
 const LINES: usize = 8;
 /// A line that begins with this is shown although the check has passed.
@@ -78,7 +75,7 @@ impl Helper {
         &mut self,
         token: Token,
         id: ServiceId,
-        CheckSetup { mut setup, is_partial }: CheckSetup,
+        CheckSetup { mut setup, is_partial, timeout }: CheckSetup,
     ) -> Result<()> {
         self.runs.cancel_checks();
         let Some((root, service)) = setup.root.as_mut().zip(self.services.get(usize::from(id.0)))
@@ -107,7 +104,7 @@ impl Helper {
             Ok(child)
         });
         match started {
-            Ok(child) => self.runs.add(id, Owner::Check(checking), child, TIMEOUT),
+            Ok(child) => self.runs.add(id, Owner::Check(checking), child, timeout),
             Err(error) => {
                 self.pid1.send(&checking.report(&Err(format!("could not be run: {error}"))))?;
             }

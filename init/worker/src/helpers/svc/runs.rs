@@ -294,6 +294,9 @@ impl Helper {
         for run in self.runs.all.values_mut().filter(|run| now >= run.deadline) {
             match &mut run.child {
                 Some(child) if run.stopped.is_some() => child.kill(),
+                _ if matches!(run.owner, Owner::Check(_)) => {
+                    run.terminate("did not end in time: raise the service's `start_timeout`");
+                }
                 _ => run.terminate("was stopped at its `timeout`"),
             }
         }
