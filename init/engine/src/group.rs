@@ -63,6 +63,8 @@ pub(crate) struct Group {
     pub(crate) claim: Claim,
     /// This member and all after it are stopped before the start goes on.
     pub(crate) redo: Option<usize>,
+    /// An early start has failed, so none is made until the group has run.
+    pub(crate) starts_in_order: bool,
     /// Stopping with the exclusive resources first, all at once.
     pub(crate) yielding: bool,
     /// The exclusive resources must be down by then.
@@ -115,6 +117,7 @@ impl Group {
             reason: Reason::Start,
             claim: Claim::default(),
             redo: None,
+            starts_in_order: false,
             yielding: false,
             release_by: None,
             failures: 0,

@@ -392,6 +392,8 @@ pub enum Event {
     StopBlocked { group: GroupId, resource: ResourceId },
     /// A start failed, or took too long.
     StartFailed { resource: ResourceId, overdue: bool },
+    /// A member that may start early has failed to, and gets a start in order.
+    EarlyStartFailed { resource: ResourceId },
     /// A machine outside the cluster uses an address that this node wants to start.
     Obstructed { resource: ResourceId },
     /// A group must not run here until this time, or may run here again.

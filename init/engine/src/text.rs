@@ -341,6 +341,10 @@ impl<W: Write> Text<'_, W> {
                 self.resource(resource)?;
                 self.put(if overdue { ": start timed out" } else { ": start failed" })
             }
+            Event::EarlyStartFailed { resource } => {
+                self.resource(resource)?;
+                self.put(": start failed; trying once more without `start_early`")
+            }
             Event::StopBlocked { group, resource } => {
                 self.group(group)?;
                 self.put(" is blocked: ")?;

@@ -125,7 +125,9 @@ impl Node {
             Event::CutOff { group, .. } => {
                 of_group(Warn, Kind::NoServer, group).at(name(config.me))
             }
-            Event::Failed { resource, .. } => of_member(Warn, Kind::ServiceFailed, resource),
+            Event::Failed { resource, .. } | Event::EarlyStartFailed { resource } => {
+                of_member(Warn, Kind::ServiceFailed, resource)
+            }
             Event::StartFailed { resource, .. } | Event::StopBlocked { resource, .. } => {
                 of_member(Alert, Kind::ServiceFailed, resource)
             }

@@ -63,6 +63,16 @@ impl Engine {
                 self.resources[n] = if pinned { Member::Failed } else { Member::Idle };
                 self.lose_role(now, resource);
             }
+            // It may need the member before it, which must not be stopped for that.
+            (Member::Starting { .. }, Report::StartFailed)
+                if let Some(id) = self.group_of(resource)
+                    && self.may_start_early(id, resource)
+                    && !self.is_pinned(id) =>
+            {
+                self.outbox.log(Event::EarlyStartFailed { resource });
+                self.resources[n] = Member::Idle;
+                self.groups[id.index()].starts_in_order = true;
+            }
             // The resource is down without a request, and its supervisor does not restart it.
             (_, Report::StartFailed | Report::Stopped) => self.start_failed(now, resource, false),
             (_, Report::Restarting) => self.resources[n] = Member::Failed,

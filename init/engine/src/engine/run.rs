@@ -375,15 +375,21 @@ impl Engine {
         self.outbox.push(Queued::Start(resource, reason));
     }
 
+    pub(super) fn may_start_early(&self, id: GroupId, resource: ResourceId) -> bool {
+        let file = &self.config.resources[resource.index()];
+        file.starts_early
+            && !file.exclusivity.is_exclusive()
+            && !self.groups[id.index()].starts_in_order
+    }
+
     fn advance_start(&mut self, now: Now, id: GroupId) {
         if self.redo(now, id) {
             return;
         }
         let mut is_waiting = false;
         for resource in self.config.groups[id.index()].members.clone() {
-            let file = &self.config.resources[resource.index()];
-            let is_shared = !file.exclusivity.is_exclusive();
-            if is_waiting && !(file.starts_early && is_shared) {
+            let is_shared = !self.config.exclusivity(resource).is_exclusive();
+            if is_waiting && !self.may_start_early(id, resource) {
                 return;
             }
             match self.resources[resource.index()] {
@@ -407,6 +413,7 @@ impl Engine {
         let took = now - self.groups[id.index()].since;
         self.groups[id.index()].phase = Phase::Running;
         self.groups[id.index()].since = now;
+        self.groups[id.index()].starts_in_order = false;
         self.outbox.log(Event::Started { group: id, took });
         self.changed();
     }

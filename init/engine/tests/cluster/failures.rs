@@ -70,6 +70,23 @@ fn only_an_early_member_starts_beside_the_one_before_it() {
 }
 
 #[test]
+fn an_early_start_that_fails_is_repeated_once_in_order() {
+    for recovers in [true, false] {
+        let mut world = starting_on_b(true, [3000, 100]);
+        world.report(B, BASE, Report::StartFailed);
+        if !recovers {
+            world.machines[B].manners[BASE.index()].outcome = Report::StartFailed;
+        }
+        world.run(ms(2800));
+        assert_eq!(starts(&world, B, BASE), 1, "it waits for the member before it");
+        assert!(world.machines[B].stops[WEB.index()].is_empty());
+        world.run(ms(600));
+        assert_eq!((starts(&world, B, BASE), world.serves(B)), (2, recovers));
+        assert_eq!(world.machines[B].stops[WEB.index()].is_empty(), recovers);
+    }
+}
+
+#[test]
 fn the_time_limit_of_an_early_member_begins_when_the_one_before_it_runs() {
     let mut world = starting_on_b(true, [30_000, 34_000]);
     world.until("B serves", ms(35_000), |w| w.serves(B));

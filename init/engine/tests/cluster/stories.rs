@@ -320,12 +320,22 @@ fn a_stranger_that_was_there_first_sends_a_running_group_elsewhere() {
     // The node has removed the address before it reports the conflict.
     world.machines[A].acts[VIP.index()] = false;
     world.report(A, VIP, Report::Obstructed);
-    world.until("node2 serves", ms(1000), |w| {
-        assert_eq!(w.engine(A).moving_until(w.now, WWW), None);
-        w.serves(B)
-    });
+    world.until("node2 serves", ms(1000), |w| w.serves(B));
     assert_eq!(world.engine(A).group(WWW).bar, Some(Bar::Address));
     world.one_owner();
+}
+
+#[test]
+fn an_address_that_a_stranger_has_is_not_announced_in_a_move() {
+    let mut world = World::running(|_| {});
+    world.machines[B].manners[VIP.index()].start = ms(500);
+    world.machines[B].manners[WEB.index()].stop = ms(500);
+    assert_eq!(world.command(A, Command::Move(WWW, NodeId(1), false)), Ok(2));
+    world.until("the VIP starts", ms(1000), |w| !w.machines[B].starts[VIP.index()].is_empty());
+    let is_announced = |w: &World| w.engine(B).moving_until(w.local(B), WWW).is_some();
+    assert!(is_announced(&world));
+    world.report(B, VIP, Report::Obstructed);
+    assert!(!is_announced(&world));
 }
 
 #[test]
