@@ -160,7 +160,7 @@ impl Image {
             size(installed),
         ));
         Err(error.hint(
-            "add memory, or make the image smaller: `kodo image` prints the size of each service",
+            "add memory, or make the image smaller: `kodo image -v` prints the size of each service",
         ))
     }
 
