@@ -96,3 +96,40 @@ fn what_only_the_operator_knows_leaves_less_to_replace() {
     let output = kodo(&["import", &resources, "--machine", "alpha"]);
     assert_eq!(output.status.code(), Some(64));
 }
+
+#[test]
+fn the_result_is_the_same_from_any_directory() {
+    let room = room("import-paths");
+    let haproxy = "frontend door\n    bind :80\n    acl banned src -f /opt/app/deny.lst\n    \
+        acl staff src -f /srv/lists/staff.lst\n";
+    for (path, text) in [
+        ("old/opt/app/haproxy.cfg", haproxy),
+        ("old/opt/app/deny.lst", "10.9.0.1\n"),
+        ("old/srv/lists/staff.lst", "10.9.0.2\n"),
+    ] {
+        std::fs::create_dir_all(room.join(path).parent().unwrap()).unwrap();
+        std::fs::write(room.join(path), text).unwrap();
+    }
+    std::os::unix::fs::symlink("old/opt/app", room.join("alias")).unwrap();
+    let whole = room.join("old/opt/app/haproxy.cfg").display().to_string();
+    let ways = [
+        ("old", "opt/app/haproxy.cfg"),
+        ("old", &whole),
+        ("", "old/opt/app/haproxy.cfg"),
+        ("", "alias/haproxy.cfg"),
+        ("old/opt/app", "haproxy.cfg"),
+        ("old/srv", "../opt/./app/haproxy.cfg"),
+    ];
+    let mut results = Vec::new();
+    for (number, (directory, path)) in ways.into_iter().enumerate() {
+        let out = room.join(number.to_string());
+        std::fs::create_dir(&out).unwrap();
+        let mut import = Command::new(env!("CARGO_BIN_EXE_kodo"));
+        import.current_dir(room.join(directory)).args(["import", path, "-o"]);
+        assert!(import.arg(out.join("cluster.toml")).output().unwrap().status.success(), "{path}");
+        let files =
+            ["cluster.toml", "haproxy-files/opt/app/deny.lst", "haproxy-files/srv/lists/staff.lst"];
+        results.push(files.map(|file| std::fs::read_to_string(out.join(file)).expect(path)));
+        assert_eq!(results[number], results[0], "{path}");
+    }
+}

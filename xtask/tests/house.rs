@@ -145,7 +145,10 @@ const MAY_IMPORT: &[(&str, &[&str])] = &[
     ),
     ("kodo-host-tools", &["kodo-config", "kodo-image", "kodo-program", "kodo-qemu"]),
     ("kodo-program", &[]),
-    ("kodo-import", &["kodo-engine", "kodo-netstack", "kodo-node", "kodo-config"]),
+    (
+        "kodo-import",
+        &["kodo-engine", "kodo-netstack", "kodo-node", "kodo-config", "kodo-simulation"],
+    ),
     ("kodo-packing", &[]),
     (
         "kodo-image",

@@ -4,8 +4,8 @@
 //! `read` has one module for each format, and fills a `model` of the old site. `write` makes the cluster file
 //! from that, and checks that it does what the old site did. The order of the files makes no difference.
 //!
-//! Nothing is left out silently: each directive that cannot be carried over becomes a [`Note`] with
-//! its line and the reason. `reasons.txt` has the reasons, by format and word. Parsers are total.
+//! Nothing is left out silently: each value that no reader takes becomes a [`Note`] with its line and the
+//! reason. `reasons.txt` has the reasons, by format and word. Parsers are total.
 //! This crate opens and writes no file. It runs on the operator's host, never on a node.
 
 mod model;
@@ -14,6 +14,7 @@ mod write;
 
 use model::draft::{Draft, Place, Weight};
 use read::format::Format;
+use read::tree::Disk;
 use read::{File, Recognised, hacf, read, text};
 
 pub use model::Source;
@@ -45,13 +46,16 @@ pub fn import(files: &[Source], known: &Known) -> Result<Imported, Fault> {
 }
 
 /// Like [`import`], but uses `find` to read the files that a configuration refers to, such as
-/// includes and certificates.
+/// includes and certificates. The paths should be absolute, because the directories above a file show
+/// where the old machine's root is.
 ///
 /// # Errors
 /// As [`import`].
 pub fn import_with(files: &[Source], known: &Known, find: Find<'_>) -> Result<Imported, Fault> {
+    let disk = Disk::around(files, find);
     let mut texts: Vec<(&str, String)> = Vec::new();
     for Source { path, bytes } in files {
+        let path = disk.name(path);
         if bytes.len() > TEXT_MAX {
             return Err(Fault::new(
                 &Place::new(path, 1),
@@ -70,9 +74,9 @@ pub fn import_with(files: &[Source], known: &Known, find: Find<'_>) -> Result<Im
     let nodes: Vec<&str> = files.clone().filter(is_hacf).flat_map(hacf::nodes).collect();
     let files: Vec<(File<'_>, Result<Format, Fault>)> =
         files.map(|(path, text)| ((path, text), Format::of(path, text, &nodes))).collect();
-    let (text, mut draft) = write::write(read(&files, find)?, known)?;
+    let (text, mut draft) = write::write(read(&files, disk)?, known)?;
     write::check(&mut draft, &text);
-    report_idle(&mut draft, &text, &files, known, find);
+    report_idle(&mut draft, &text, &files, known, disk);
     draft.notes.sort_by_cached_key(|note| (note.weight, note.place.clone()));
     Ok(Imported {
         text: text + &write::comments(&draft.notes),
@@ -88,7 +92,7 @@ fn report_idle(
     text: &str,
     files: &[Recognised<'_>],
     known: &Known,
-    find: Find<'_>,
+    disk: Disk<'_>,
 ) {
     let mut tried = Vec::new();
     for format in files.iter().filter_map(|(_, format)| format.as_ref().ok()) {
@@ -98,7 +102,7 @@ fn report_idle(
         tried.push(*format);
         let (own, others): (Vec<_>, Vec<_>) =
             files.iter().cloned().partition(|(_, found)| found.as_ref().ok() == Some(format));
-        let without = read(&others, find).and_then(|draft| write::write(draft, known));
+        let without = read(&others, disk).and_then(|draft| write::write(draft, known));
         if !without.is_ok_and(|(text_without, _)| text_without == text) {
             continue;
         }
@@ -128,7 +132,7 @@ mod tests {
     fn losses(forgotten: &str) -> Vec<String> {
         let files = [("keepalived.conf", KEEPALIVED), ("rules.v4", RULES)]
             .map(|(path, text)| ((path, text), Format::of(path, text, &[])));
-        let draft = read(&files, &|_| Ok(Vec::new())).expect("a draft");
+        let draft = read(&files, Disk::around(&[], &|_| Ok(Vec::new()))).expect("a draft");
         let (text, mut draft) = write::write(draft, &Known::default()).expect("a cluster file");
         draft.notes.clear();
         write::check(

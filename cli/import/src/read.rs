@@ -2,6 +2,7 @@
 
 mod assignment;
 mod authkeys;
+mod braces;
 mod cib;
 mod conntrackd;
 mod corosync;
@@ -18,12 +19,14 @@ mod piranha;
 mod pound;
 mod scripts;
 pub(crate) mod site;
+mod statement;
 pub(crate) mod text;
 pub(crate) mod tree;
+mod value;
 
 use self::format::Format;
 use self::scripts::Scripts;
-use self::tree::Find;
+use self::tree::Disk;
 use crate::model::draft::{Draft, Fault, Place};
 
 /// Largest file that is read: far larger than any real one, and small enough to be harmless.
@@ -37,7 +40,7 @@ pub(crate) type Recognised<'a> = (File<'a>, Result<Format, Fault>);
 
 /// Passes each file to the reader of its format, and returns the combined draft. A file without a
 /// format is a fault, unless another file includes it.
-pub(crate) fn read(files: &[Recognised<'_>], find: Find<'_>) -> Result<Draft, Fault> {
+pub(crate) fn read(files: &[Recognised<'_>], disk: Disk<'_>) -> Result<Draft, Fault> {
     // The files of one format; with `None`, those that were not recognised.
     let of = |wanted: Option<Format>| -> Vec<File<'_>> {
         let files = files.iter();
@@ -60,7 +63,7 @@ pub(crate) fn read(files: &[Recognised<'_>], find: Find<'_>) -> Result<Draft, Fa
     let mut included = pound::read(&mut draft, &of(Some(Format::Pound)), &of(None))?;
     let mut scripts = Scripts::read(&mut draft, &of(Some(Format::Script)));
     read_heartbeat_and_pacemaker(&mut draft, &mut scripts, |format| of(Some(format)))?;
-    included.extend(firewall::read(&mut draft, &of(Some(Format::Firewall)), &of(None), find)?);
+    included.extend(firewall::read(&mut draft, &of(Some(Format::Firewall)), &of(None), disk)?);
     let keepalived = of(Some(Format::Keepalived));
     // A pattern such as `*.conf` also matches a server's includes.
     let is_foreign =
@@ -75,10 +78,12 @@ pub(crate) fn read(files: &[Recognised<'_>], find: Find<'_>) -> Result<Draft, Fa
         &mut draft,
         |program| of(Some(Format::Site(program))),
         &of(None),
-        find,
+        disk,
     ));
     piranha::read(&mut draft, &of(Some(Format::Piranha)))?;
-    of(Some(Format::Conntrackd)).into_iter().for_each(|file| conntrackd::read(&mut draft, file));
+    for file in of(Some(Format::Conntrackd)) {
+        conntrackd::read(&mut draft, file)?;
+    }
     drbd::read(&mut draft, &of(Some(Format::Drbd)))?;
     let authkeys = of(Some(Format::AuthKeys));
     for ((path, _), format) in files {
@@ -114,8 +119,14 @@ fn read_heartbeat_and_pacemaker<'a>(
             "run `cibadmin -Q > cib.xml` on a node, and pass that file too",
         ));
     }
-    corosync::read(draft, &corosync);
+    let listed = corosync::read(draft, &corosync)?;
     cib::read(draft, scripts, &cibs[0], &cibs[1])?;
+    // A CIB keeps the nodes that were removed from Corosync's list.
+    let listed: Vec<String> =
+        listed.iter().filter_map(|name| Some(draft.find(name)?.name.clone())).collect();
+    for node in draft.nodes.iter_mut().filter(|_| !listed.is_empty()) {
+        node.is_guessed |= !listed.contains(&node.name);
+    }
     match (settings.crm, cibs.concat().is_empty()) {
         (None, no_cib) => {
             match (&hacf[..], &haresources[..]) {

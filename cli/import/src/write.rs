@@ -7,6 +7,7 @@
 
 mod balancing;
 mod check;
+mod failover;
 mod filter;
 mod gateway;
 mod lists;
@@ -30,6 +31,7 @@ use network::Network;
 pub(crate) use notes::comments;
 use refused::validate;
 
+use crate::model::agents::database;
 use crate::model::draft::{Draft, Fault, Group, Member, Note, Place, Weight};
 
 /// The source port of the sample connections that are traced through the new cluster file.
@@ -118,9 +120,11 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
     lists::name(&mut draft);
     limit_members(&mut draft);
     drop_dangling(&mut draft);
+    assign_ports(&mut draft);
     network::add_routes(&mut network, &mut draft);
     network::forward(&mut network, &mut draft);
     let network = &network;
+    drop_serial_links(&mut draft);
     pingable(&mut draft, network);
 
     filter::add(&mut draft, network)?;
@@ -134,6 +138,7 @@ pub(crate) fn write(mut draft: Draft, known: &Known) -> Result<(String, Draft), 
     drop_empty(&mut draft);
     refused::settings(&mut draft, network);
     refused::timing(&mut draft, network);
+    timing::report_changes(&mut draft);
     if let Err(why) = validate(&draft, network) {
         return Err(Fault::of_all(
             format!("the result would not be a valid cluster file: {why}"),
@@ -293,6 +298,37 @@ fn prefer_by_score(group: &mut Group) {
     for (_, node) in std::mem::take(&mut group.scored) {
         if !group.prefer.contains(&node) {
             group.prefer.push(node);
+        }
+    }
+}
+
+/// Gives each service a port of its own, and reports a change. A database keeps its port if it can.
+/// Other services get 80, 8080 and the following ports.
+fn assign_ports(draft: &mut Draft) {
+    let mut taken: Vec<u16> = draft.proxies.iter().map(|proxy| proxy.port).collect();
+    let mut groups = std::mem::take(&mut draft.groups);
+    for member in groups.iter_mut().flat_map(|group| &mut group.members) {
+        let Member::Service(service) = member else { continue };
+        let usual = database(service.recipe).map(|database| database.port);
+        let old = service.port.filter(|port| *port > 0).or(usual);
+        let wanted = old.filter(|_| usual.is_some() || service.is_carried).unwrap_or(80);
+        let mut ports = [wanted].into_iter().chain(8080..=u16::MAX);
+        let port = ports.find(|port| !taken.contains(port)).unwrap_or(u16::MAX);
+        if let Some(old) = old.filter(|old| *old != port) {
+            let why = format!("it is now {port}: set `port`, which no two services may share");
+            draft.lost(&service.place, &format!("the port {old} of {}", service.name), &why);
+        }
+        service.port = Some(port);
+        taken.push(port);
+    }
+    draft.groups = groups;
+}
+
+/// Removes the serial links of more than two nodes, with a note.
+fn drop_serial_links(draft: &mut Draft) {
+    if draft.nodes.len() > 2 {
+        for (line, place) in std::mem::take(&mut draft.serial) {
+            draft.dropped(&place, &format!("serial {line}"), "a serial link connects only a pair");
         }
     }
 }

@@ -6,7 +6,7 @@ mod probe;
 use std::net::IpAddr;
 
 use super::agents::{is_in, setting, short};
-use super::draft::{Draft, Place, quoted, shorten};
+use super::draft::{Draft, Place, Weight, quoted, shorten};
 use super::section::Section;
 use super::time::Time;
 pub(crate) use endpoint::{Endpoint, port};
@@ -20,7 +20,7 @@ const SCHEDULERS: &str = "rr wrr lc wlc lblc lblcr dh sh sed nq mh fo ovf twos";
 
 pub(crate) const FIREWALL_MARK: &str = "the packet filter that sets this mark is not in these \
     files: write a `[[balancer]]` with its VIP and a list in `port`";
-pub(crate) const NO_EQUIVALENT: &str = "this setting is unknown, or has no equivalent";
+
 pub(crate) const NO_PROGRAM: &str = "a health check cannot run a program: a check of the port \
     stands in for it, marked REPLACE";
 
@@ -147,6 +147,14 @@ impl Balancer {
         self.fit_servers(draft);
         self.fit_emergency(draft);
         let key = |balancer: &Self| (balancer.address, balancer.port, balancer.udp);
+        if draft.local_services.iter().any(|known| key(known) == key(&self)) {
+            return self.lose_as_local(draft);
+        }
+        let is_twin = |known: &Self| key(known) == key(&self) && known.has_other_only_server(&self);
+        if let Some(at) = draft.balancers.iter().position(is_twin) {
+            draft.balancers.remove(at).lose_as_local(draft);
+            return self.lose_as_local(draft);
+        }
         let servers: usize = draft.balancers.iter().map(|balancer| balancer.servers.len()).sum();
         let why = match draft.balancers.iter().find(|known| key(known) == key(&self)) {
             // Each node has a copy of the file.
@@ -161,6 +169,21 @@ impl Balancer {
             None => return draft.balancers.push(self),
         };
         draft.lost(&self.place, &self.was(), &why);
+    }
+
+    /// Whether two machines' files each have one server, and not the same: the machine itself.
+    fn has_other_only_server(&self, other: &Self) -> bool {
+        // One block may have lines for several hosts.
+        let is_of_other_machine = self.place.file != other.place.file || self.place == other.place;
+        matches!((&self.servers[..], &other.servers[..]), ([own], [others])
+            if own.at.address != others.at.address && is_of_other_machine )
+    }
+
+    /// Reports a virtual service that only checks a program on its own machine.
+    fn lose_as_local(self, draft: &mut Draft) {
+        let why = "each machine has another single server, probably the machine itself. A balancer to one of them would not fail over, so none is written: add the program as a `[[service]]` to the VIP's group";
+        draft.say(Weight::NoFailover, &self.place, &self.was(), why);
+        draft.local_services.push(self);
     }
 
     fn drop_unfit_servers(&mut self, draft: &mut Draft) {

@@ -12,6 +12,7 @@ use super::behaviour::{Behaviour, Host};
 use super::fence::Fence;
 use super::network::{Interface, Medium, Route, Vip};
 use super::proxy::Proxy;
+use super::reasons::{NO_EQUIVALENT, reason};
 use super::storage::{Mirror, Resource};
 use super::time::Time;
 
@@ -55,6 +56,8 @@ impl fmt::Display for Place {
 /// Importance of a note; the most important come first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Weight {
+    /// A group would not survive the loss of a node.
+    NoFailover,
     /// Packets pass that the old firewall may have dropped.
     Opened,
     /// An address or service is missing now, or will not work as before.
@@ -83,6 +86,7 @@ impl Note {
     #[must_use]
     pub fn heading(&self) -> &'static str {
         match self.weight {
+            Weight::NoFailover => "What would not fail over",
             Weight::Opened => "What the new cluster would allow beyond the old firewall",
             Weight::Lost => "What the new cluster would no longer do",
             Weight::Dropped => "Settings and constraints that no longer apply",
@@ -137,6 +141,8 @@ pub(crate) struct Machine {
     pub(crate) written: String,
     /// Identifies the machine if the files have no name for it.
     pub(crate) remark: Option<String>,
+    /// The files suggest this machine, but it may not exist.
+    pub(crate) is_guessed: bool,
 }
 
 /// A table about groups and nodes. The checker may refuse it as a whole.
@@ -182,6 +188,8 @@ pub(crate) struct Draft {
     pub(crate) groups: Vec<Group>,
     pub(crate) tables: Vec<Table>,
     pub(crate) balancers: Vec<Balancer>,
+    /// The virtual services whose only server was each machine itself.
+    pub(crate) local_services: Vec<Balancer>,
     pub(crate) proxies: Vec<Proxy>,
     pub(crate) chains: Vec<super::firewall::Chain>,
     /// The interfaces of keepalived's `use_vmac` and `use_ipvlan`, each with the one below it.
@@ -205,6 +213,8 @@ pub(crate) struct Draft {
     /// The resources in DRBD's own files.
     pub(crate) drbd: Vec<Resource>,
     pub(crate) fences: Vec<Fence>,
+    /// A line of a product whose last machine serves without a quorum.
+    pub(crate) needs_no_quorum: Option<Place>,
     /// `stonith-enabled=false`: the old cluster did not use its fence devices.
     pub(crate) unfenced: bool,
     pub(crate) notes: Vec<Note>,
@@ -270,6 +280,13 @@ impl Draft {
     /// Reports a setting that was not carried over, or has another meaning.
     pub(crate) fn note(&mut self, place: &Place, what: &str, why: &str) {
         self.say(super::reasons::weight(why), place, what, why);
+    }
+
+    /// Reports a value that no reader has taken, with the reason that `reasons.txt` has for its keyword.
+    /// `sections` are those around it, the innermost last.
+    pub(crate) fn unused(&mut self, place: &Place, what: &str, sections: &[&str], keyword: &str) {
+        let find = |word| sections.iter().rev().find_map(|section| reason(section, word));
+        self.note(place, what, find(keyword).or_else(|| find("*")).unwrap_or(NO_EQUIVALENT));
     }
 
     /// Adds a note that request logs need a `[[syslog]]` server, because nodes have no log files.
@@ -347,8 +364,25 @@ impl Draft {
             name: name.clone(),
             written: name.clone(),
             remark: Some(remark.to_owned()),
+            is_guessed: false,
         });
         name
+    }
+
+    /// Marks a node that may not exist.
+    pub(crate) fn doubt(&mut self, name: &str) {
+        self.nodes.iter_mut().for_each(|node| node.is_guessed |= node.name == name);
+    }
+
+    /// Keeps the timing with the longer deadtime, and reports the other one.
+    pub(crate) fn keep_slower(&mut self, new: Timing) {
+        let Some(known) = self.timing.take() else { return self.timing = Some(new) };
+        let (slow, fast) = if new.deadtime > known.deadtime { (new, known) } else { (known, new) };
+        if let Some(place) = fast.place.filter(|_| fast.deadtime < slow.deadtime) {
+            let what = format!("a node was declared dead after {}", fast.deadtime);
+            self.note(&place, &what, "a cluster has one `deadtime`: the longest one is imported");
+        }
+        self.timing = Some(slow);
     }
 
     /// The node that a file of resources names. If there is a list of nodes, it must be on it.

@@ -159,6 +159,11 @@ pub(crate) struct Route {
     pub(crate) place: Place,
 }
 
+/// Whether a resource agent adds an IP address.
+pub(crate) fn is_vip(agent: &str) -> bool {
+    matches!(agent, "IPaddr" | "IPaddr2" | "IPv6addr")
+}
+
 /// `ADDRESS[/PREFIX[/INTERFACE[/BROADCAST]]]`; the netmask may be in dotted form.
 pub(crate) fn address(written: &str) -> Option<(IpAddr, Option<u8>)> {
     let mut parts = written.split('/');

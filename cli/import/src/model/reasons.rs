@@ -4,15 +4,14 @@ use super::agents::is_in;
 use super::draft::Weight;
 
 const TABLE: &str = include_str!("reasons.txt");
+pub(crate) const NO_EQUIVALENT: &str = "this setting is unknown, or has no equivalent";
 
 /// The weight of a note with this reason. Only a reason that begins with `not needed:` or
 /// `built in:` promises that nothing changes.
 pub(crate) fn weight(why: &str) -> Weight {
     match why.split(':').next() {
         Some("not needed" | "built in") => Weight::Unneeded,
-        _ if why == super::balancer::NO_EQUIVALENT || TABLE.lines().any(|line| line == why) => {
-            Weight::Dropped
-        }
+        _ if why == NO_EQUIVALENT || TABLE.lines().any(|line| line == why) => Weight::Dropped,
         _ => Weight::Different,
     }
 }

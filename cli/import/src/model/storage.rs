@@ -3,10 +3,10 @@
 use std::net::IpAddr;
 
 use super::agents::{is_in, short};
-use super::draft::{Draft, Place, is_made_of};
+use super::draft::{Draft, Place, Words, is_made_of};
 
 /// File system types that are not on a block device of the cluster.
-const REMOTE: &str = "nfs nfs4 cifs smbfs glusterfs ceph lustre tmpfs none bind";
+const REMOTE: &str = "nfs nfs4 cifs smbfs glusterfs ceph lustre tmpfs none";
 /// Limit of characters of a path that is copied into the cluster file.
 const PATH_MAX: usize = 200;
 
@@ -22,6 +22,8 @@ pub(crate) struct Volume {
     pub(crate) shared: bool,
     /// The disks below the DRBD device, if DRBD's configuration was given.
     pub(crate) disks: Vec<String>,
+    /// `start_timeout` and `stop_timeout`.
+    pub(crate) timeouts: Words,
     pub(crate) place: Place,
 }
 
@@ -59,6 +61,16 @@ pub(crate) fn is_path(value: &str) -> bool {
     value.starts_with('/') && value.len() <= PATH_MAX && is_made_of(value, "/._-+:")
 }
 
+/// Reports a symbolic link or a bind mount at `path`, which led to data on another file system.
+pub(crate) fn lose_link(draft: &mut Draft, place: &Place, path: &str, target: &str) {
+    let [path, target] = [path, target].map(|path| if is_path(path) { path } else { "PATH" });
+    let why = format!(
+        "each service has its own root file system. If this is a directory on a volume, write \
+         `persistent = {{ \"{path}\" = \"{target}\" }}` in the service that uses it, with the volume's `mount`"
+    );
+    draft.lost(place, &format!("the link at {path}"), &why);
+}
+
 impl Mount<'_> {
     /// The resource in notes. It has no options, because they may contain a password.
     pub(crate) fn title(&self) -> String {
@@ -74,9 +86,12 @@ impl Mount<'_> {
         let kind = self.kind.to_ascii_lowercase();
         let is_bind = self.options.split(',').any(|option| option == "bind");
         let is_remote = self.device.starts_with("//") || self.device.contains(":/");
-        if is_in(REMOTE, &kind) || is_bind || is_remote {
-            let why =
-                "network file systems and bind mounts are not supported: a volume is a partition";
+        if is_bind || kind == "bind" {
+            lose_link(draft, place, self.directory, self.device);
+            return None;
+        }
+        if is_in(REMOTE, &kind) || is_remote {
+            let why = "network file systems are not supported: a volume is a partition";
             draft.lost(place, &what, why);
             return None;
         }
@@ -101,6 +116,7 @@ impl Mount<'_> {
             file_system,
             shared: false,
             disks: Vec::new(),
+            timeouts: Words::new(),
             place: place.clone(),
         })
     }

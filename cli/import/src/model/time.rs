@@ -32,6 +32,14 @@ impl Time {
         (micros > 0).then(|| Self(micros.div_ceil(1_000)))
     }
 
+    /// The same for a setting that 0 turns off, which gives `Some(None)`.
+    #[expect(clippy::option_option, reason = "invalid, off, or a duration")]
+    pub(crate) fn read_or_zero(written: &str) -> Option<Option<Self>> {
+        let is_zero =
+            written.starts_with('0') && Self::read(&written.replacen('0', "1", 1)).is_some();
+        Self::read(written).map(Some).or(is_zero.then_some(None))
+    }
+
     /// In seconds, rounded up.
     pub(crate) fn seconds(self) -> u64 {
         self.0.div_ceil(1_000)

@@ -13,12 +13,14 @@ mod resources;
 mod rules;
 mod templates;
 mod ties;
+mod unused;
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::scripts::Scripts;
+use super::value::Value;
 use super::{corosync, hacf};
-use crate::model::agents::setting;
+
 use crate::model::draft::{Draft, Fault, Place, Timing, Words, quoted, tidy};
 use crate::model::reasons::reason;
 use crate::model::time::Time;
@@ -28,6 +30,9 @@ use element::Element;
 /// The cluster file's largest score.
 const SCORE_MAX: i64 = 1_000_000;
 const SCORE_MIN: i64 = -SCORE_MAX;
+
+/// The values of `nvpair`s, by name.
+type Settings<'a> = BTreeMap<String, &'a Value>;
 
 struct Reader<'a> {
     draft: &'a mut Draft,
@@ -43,11 +48,11 @@ struct Reader<'a> {
     fences: BTreeSet<String>,
     symmetric: bool,
     /// `rsc_defaults`, and cluster options that are settings of a group here.
-    defaults: BTreeMap<String, String>,
+    defaults: Settings<'a>,
     /// Settings that every group gets.
     common: Words,
     /// Default timeout of actions, from `op_defaults` or its older form.
-    timeout: Option<Time>,
+    timeout: Option<&'a Value>,
 }
 
 /// Reads the CIB. All nodes have the same one, so several files must agree.
@@ -111,7 +116,9 @@ pub(crate) fn read(
         common: Vec::new(),
         timeout: None,
     }
-    .cib(&root)
+    .cib(&root)?;
+    unused::report(draft, &root);
+    Ok(())
 }
 
 /// Whether the cluster runs on Heartbeat: an option says so, or the CIB has the form of Heartbeat
@@ -119,7 +126,7 @@ pub(crate) fn read(
 fn is_heartbeats(root: &Element) -> bool {
     let says = |option: &Element| {
         pair(option).is_some_and(|(name, value)| {
-            name == "cluster-infrastructure" && value.to_lowercase().contains("heartbeat")
+            name == "cluster-infrastructure" && value.peek().to_lowercase().contains("heartbeat")
         })
     };
     !root.all("attributes").is_empty() || root.all("nvpair").into_iter().any(says)
@@ -130,7 +137,7 @@ fn is_part(root: &Element) -> bool {
     let mut found = false;
     root.walk(&mut |part| {
         found |= part.is("primitive") || part.name.starts_with("rsc_");
-        found |= part.is("node") && part.attribute("uname").is_some();
+        found |= part.is("node") && part.peek("uname").is_some();
     });
     found
 }
@@ -154,9 +161,26 @@ fn configuration(root: Element) -> Result<Element, Fault> {
 
 /// The name and value of an `nvpair`. Heartbeat 2 wrote some names with underscores; they become
 /// dashes.
-fn pair(node: &Element) -> Option<(String, String)> {
-    let name = node.attribute("name")?.replace('_', "-");
-    Some((name, node.attribute("value")?.to_owned()))
+fn pair(node: &Element) -> Option<(String, &Value)> {
+    Some((node.peek("name")?.replace('_', "-"), node.attributes.get("value")?))
+}
+
+/// Collects the settings of one element. Of two with one name, Pacemaker uses the first.
+fn settings<'a>(pairs: impl IntoIterator<Item = &'a Element>) -> Settings<'a> {
+    let mut all = Settings::new();
+    for (name, value) in pairs.into_iter().filter_map(pair) {
+        all.entry(name).or_insert(value);
+    }
+    all
+}
+
+/// Replaces defaults by more specific settings.
+fn overlay<'a>(defaults: &mut Settings<'a>, specific: Settings<'a>) {
+    for (name, value) in specific {
+        if let Some(old) = defaults.insert(name, value).filter(|old| !std::ptr::eq(*old, value)) {
+            old.take();
+        }
+    }
 }
 
 fn yes(word: &str) -> bool {
@@ -184,18 +208,21 @@ fn called(node: &Element) -> String {
 }
 
 impl<'a> Reader<'a> {
+    /// Reports an element with all that is in it.
     fn note(&mut self, node: &Element, why: &str) {
+        node.take_all();
         self.draft.note(&node.place, &called(node), why);
     }
 
     /// Reports a rule that had an effect in the old cluster and cannot be carried over.
     fn dropped(&mut self, node: &Element, why: &str) {
+        node.take_all();
         self.draft.dropped(&node.place, &called(node), why);
     }
 
     /// The element itself, or the one that its `id-ref` refers to.
     fn real(&self, node: &'a Element) -> &'a Element {
-        let meant = node.attribute("id-ref").and_then(|id| self.ids.get(id));
+        let meant = node.parsed("id-ref", |id| self.ids.get(id));
         meant.copied().unwrap_or(node)
     }
 
@@ -220,13 +247,9 @@ impl<'a> Reader<'a> {
         for option in options("crm_config") {
             self.property(option);
         }
-        self.defaults.extend(options("rsc_defaults").filter_map(pair));
-        for option in options("op_defaults") {
-            match pair(option) {
-                Some((name, value)) if name == "timeout" => self.timeout = Time::read(&value),
-                _ => self.note(option, "`timeout` is the only supported operation default"),
-            }
-        }
+        overlay(&mut self.defaults, settings(options("rsc_defaults")));
+        let timeout = settings(options("op_defaults")).remove("timeout");
+        self.timeout = timeout.or(self.timeout);
         let [resources, rules] =
             ["resources", "constraints"].map(|section| Vec::from_iter(children(section)));
         resources.iter().for_each(|resource| self.resource(resource));
@@ -236,6 +259,7 @@ impl<'a> Reader<'a> {
             let why = reason("configuration", &section.name);
             if let (Some(first), Some(why)) = (section.children.first(), why) {
                 self.note(first, why);
+                section.take_all();
             }
         }
         Ok(())
@@ -250,6 +274,7 @@ impl<'a> Reader<'a> {
         if !matches!(kind, "normal" | "member" | "") {
             let why = "not imported: it is not a full cluster member and has no vote";
             self.draft.note(place, &format!("{kind} node {name}"), why);
+            node.take_all();
             return Ok(());
         }
         match &self.draft.listed {
@@ -262,58 +287,30 @@ impl<'a> Reader<'a> {
                 self.draft.listed = Some(self.file.to_owned());
             }
         }
-        for (set, other) in [("instance_attributes", ATTRIBUTES), ("utilization", ROOM)] {
-            for attribute in self.pairs(node, &[set]) {
-                let Some((name, value)) = pair(attribute) else {
-                    continue;
-                };
-                let command = reason("node", &name);
-                if command.is_none() || yes(&value) {
-                    let (what, why) = (setting(&name, &value), command.unwrap_or(other));
-                    self.draft.note(&attribute.place, &what, why);
-                }
-            }
-        }
         Ok(())
     }
 
-    fn property(&mut self, option: &Element) {
-        let Some((name, value)) = pair(option) else {
-            return;
-        };
-        let mut note = |why| self.draft.note(&option.place, &setting(&name, &value), why);
+    fn property(&mut self, option: &'a Element) {
+        let Some((name, value)) = pair(option) else { return };
+        let is_off = || value.parsed(hacf::yes) == Some(false);
         match name.as_str() {
-            "symmetric-cluster" => self.symmetric = yes(&value),
-            "default-action-timeout" => self.timeout = Time::read(&value),
-            "cluster-name" => self.draft.cluster = Some(tidy(&value)),
+            "symmetric-cluster" => self.symmetric = !is_off(),
+            "stonith-enabled" => self.draft.unfenced = is_off(),
+            "default-action-timeout" => self.timeout = Some(value),
+            "cluster-name" => self.draft.cluster = Some(tidy(value.take())),
             "default-resource-stickiness" => {
-                let key = "resource-stickiness".to_owned();
-                self.defaults.insert(key, value);
+                self.defaults.insert("resource-stickiness".to_owned(), value);
             }
-            "start-failure-is-fatal" | "is-managed-default" if yes(&value) => {}
-            "start-failure-is-fatal" => {
-                let word = ("start_failure_is_fatal", "false".to_owned());
-                self.common.push(word);
+            "start-failure-is-fatal" if is_off() => {
+                self.common.push(("start_failure_is_fatal", "false".to_owned()));
             }
-            "node-health-strategy" if value == "none" => {}
-            "node-health-strategy" if matches!(&*value, "migrate-on-red" | "only-green") => {
-                note(
-                    "imported as `health` of each group: nodes measure their own health, \
-                     without an agent",
-                );
-                self.common.push(("health", quoted(&value)));
+            "node-health-strategy" if matches!(value.peek(), "migrate-on-red" | "only-green") => {
+                let why = "imported as `health` of each group: nodes measure their own health, \
+                    without an agent";
+                self.draft.note(&option.place, &format!("{name}={}", value.peek()), why);
+                self.common.push(("health", quoted(value.take())));
             }
-            "stonith-enabled" => self.draft.unfenced = !yes(&value),
-            "maintenance-mode" if !yes(&value) => {}
-            known => {
-                note(
-                    reason("crm_config", known).unwrap_or("this cluster option has no equivalent"),
-                );
-            }
+            _ => {}
         }
     }
 }
-
-const ROOM: &str = "utilization is a single number: `capacity` of nodes, `weight` of groups";
-const ATTRIBUTES: &str = "node attributes are not supported; placement considers only connectivity (carrier and \
-     `ping`) and node health (`health` of a group)";

@@ -1,11 +1,13 @@
 //! `corosync.conf`: the rings of a Pacemaker cluster, and the time after which it declares a node dead.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 
-use super::File;
 use super::hacf::udp_port;
-use super::text::lines;
-use crate::model::draft::{Draft, Place, Timing};
+use super::statement::{Statement, everywhere, named, report_unused, same};
+use super::{File, braces};
+use crate::model::agents::is_in;
+use crate::model::draft::{Draft, Fault, Place, Timing, tidy};
 use crate::model::network::{Medium, NodeAddress, Traffic};
 use crate::model::time::Time;
 
@@ -43,78 +45,99 @@ fn block(line: &str) -> Option<&str> {
     line.split('#').next()?.trim_end().strip_suffix('{').map(str::trim)
 }
 
-/// Reads the files of all nodes. The longest time is used.
-pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) {
-    if let Some(file) = files.first() {
-        rings(draft, *file);
-    }
+/// Reads the files of all nodes, which should be equal. Returns the names in the list of nodes.
+pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<Vec<String>, Fault> {
+    let mut first: Option<(&str, Vec<Statement>)> = None;
     for (file, text) in files {
-        let mut place = Place::new(file, 1);
-        let (mut token, mut more, mut consensus) = (TOKEN, COEFFICIENT, None);
-        let mut nodes = 0_u64;
-        for (at, line) in lines(file, text) {
-            if block(line) == Some("node") {
-                nodes += 1;
+        let words: String = text.lines().map(|line| line.replacen(':', " ", 1) + "\n").collect();
+        let top = braces::parse(file, &words)?;
+        read_timing(draft, file, &top);
+        match &first {
+            Some((_, known)) if same(known, &top) => {}
+            Some((other, _)) => {
+                let why = format!("{other} differs, and is the one imported");
+                draft.dropped(&Place::new(file, 1), "its rings and other settings", &why);
             }
-            let (key, value) = line.split_once(':').unwrap_or_default();
-            match (key.trim(), value.trim().parse()) {
-                ("token", Ok(value)) => (token, place) = (value, at),
-                ("token_coefficient", Ok(value)) => more = value,
-                ("consensus", Ok(value)) => consensus = Some(value),
-                _ => {}
+            None => {
+                let name = everywhere(&top, "cluster_name").pop();
+                draft.cluster = name.map(|line| tidy(line.take(1)));
+                read_rings(draft, file, &top);
+                for block in ["totem", "interface"].map(|name| everywhere(&top, name)).concat() {
+                    block.take(0);
+                }
+                report_unused(draft, &top, &["corosync.conf"]);
+                first = Some((file, top));
             }
-        }
-        let deadtime = deadtime(token, more, consensus, nodes);
-        let known = draft.timing.as_ref().map(|known| known.deadtime);
-        if known < Some(deadtime) {
-            draft.timing = Some(Timing {
-                keepalive: Time(1_000),
-                deadtime,
-                source: format!("{place}: `token` plus `consensus`"),
-                place: Some(place),
-                ..Timing::default()
-            });
         }
     }
+    let top = first.map(|(_, top)| top).unwrap_or_default();
+    Ok(everywhere(&top, "node").into_iter().filter_map(node_name).collect())
+}
+
+/// Without `name`, the host name on ring 0 is a node's name.
+fn node_name(node: &Statement) -> Option<String> {
+    let value = |keyword| named(node.inside(), keyword).next().map(|line| line.take(1));
+    let host = value("ring0_addr").filter(|host| host.parse::<IpAddr>().is_err());
+    value("name").or(host).map(str::to_owned)
+}
+
+fn read_timing(draft: &mut Draft, file: &str, top: &[Statement]) {
+    let last = |keyword| everywhere(top, keyword).pop();
+    let number = |keyword| last(keyword)?.parsed(1, |word| word.parse().ok());
+    let place = last("token").map_or(Place::new(file, 1), |line| line.place.clone());
+    let deadtime = deadtime(
+        number("token").unwrap_or(TOKEN),
+        number("token_coefficient").unwrap_or(COEFFICIENT),
+        number("consensus"),
+        everywhere(top, "node").len() as u64,
+    );
+    draft.keep_slower(Timing {
+        keepalive: Time(1_000),
+        deadtime,
+        source: format!("{place}: `token` plus `consensus`"),
+        place: Some(place),
+        ..Timing::default()
+    });
 }
 
 /// Adds a medium for each ring, with the nodes' addresses if they are numeric.
-fn rings(draft: &mut Draft, (file, text): File<'_>) {
-    let new = |place| Medium { traffic: Traffic::Udp, interface: None, addresses: vec![], place };
+fn read_rings(draft: &mut Draft, file: &str, top: &[Statement]) {
+    let new = |place: &Place| Medium {
+        traffic: Traffic::Udp,
+        interface: None,
+        addresses: Vec::new(),
+        place: place.clone(),
+    };
     let mut rings: BTreeMap<u8, Medium> = BTreeMap::new();
-    let mut port = None;
-    // The name and the addresses in the current block.
-    let (mut name, mut addresses) = (None, Vec::new());
-    for (place, line) in lines(file, text) {
-        let (key, value) = line.split_once(':').unwrap_or((line, ""));
-        let (key, value) = (key.trim(), value.trim());
-        let ring =
-            key.strip_prefix("ring").and_then(|rest| rest.strip_suffix("_addr")?.parse().ok());
-        match (key, ring) {
-            (_, Some(ring)) => match value.parse() {
-                Ok(address) => addresses.push((ring, address, place)),
-                Err(_) => {
-                    rings.entry(ring).or_insert_with(|| new(place));
-                    // Without `name`, the host name on ring 0 is the node's name.
-                    name = name.or((ring == 0).then_some(value));
-                }
-            },
-            ("name", _) => name = Some(value),
-            ("ringnumber" | "linknumber", _) if let Ok(ring) = value.parse() => {
-                rings.entry(ring).or_insert_with(|| new(place));
-            }
-            ("mcastport", _) => port = port.or(udp_port(value)),
-            ("}", _) => {
-                let node = name.take().map(str::to_owned);
-                for (ring, address, place) in addresses.drain(..) {
-                    let ring = rings.entry(ring).or_insert_with(|| new(place));
-                    ring.addresses.push(NodeAddress { node: node.clone(), address });
-                }
-            }
-            _ => {}
+    for interface in everywhere(top, "interface") {
+        let mut numbers =
+            interface.inside().iter().filter(|line| is_in("ringnumber linknumber", line.keyword()));
+        let number = numbers.find_map(|line| line.parsed(1, |word| word.parse().ok()));
+        let ring = rings.entry(number.unwrap_or(0)).or_insert_with(|| new(&interface.place));
+        let members = everywhere(interface.inside(), "memberaddr").into_iter();
+        let addresses = members.filter_map(|line| line.parsed(1, |word| word.parse().ok()));
+        ring.addresses.extend(addresses.map(|address| NodeAddress { node: None, address }));
+    }
+    for node in everywhere(top, "node") {
+        let name = node_name(node);
+        for line in node.inside() {
+            let Some(ring) = ring_of(line.keyword()) else { continue };
+            let address = line.take(1).parse().ok();
+            let own = address.map(|address| NodeAddress { node: name.clone(), address });
+            rings.entry(ring).or_insert_with(|| new(&line.place)).addresses.extend(own);
         }
     }
-    rings.entry(0).or_insert_with(|| new(Place::new(file, 1)));
+    rings.entry(0).or_insert_with(|| new(&Place::new(file, 1)));
     draft.media.extend(rings.into_values());
-    draft.udp_port = port.or(Some(UDP_PORT));
+
+    let mut first = None;
+    for line in everywhere(top, "mcastport") {
+        line.parsed(1, |word| udp_port(word).filter(|port| port == first.get_or_insert(*port)));
+    }
+    draft.udp_port = first.or(Some(UDP_PORT));
+}
+
+/// The number in `ringN_addr`.
+fn ring_of(keyword: &str) -> Option<u8> {
+    keyword.strip_prefix("ring")?.strip_suffix("_addr")?.parse().ok()
 }

@@ -1,12 +1,14 @@
 //! `drbd.conf` and `*.res` (drbd.conf(5), versions 8 and 9): the disks and replication addresses of
-//! each resource. No value of any other option is read, because one of them is a secret.
+//! each resource.
 
 use std::net::{IpAddr, SocketAddr};
 
 use super::File;
+use super::statement::{Statement, everywhere, named, report_unused, same};
 use super::text::numbered;
+use super::value::Value;
 use crate::model::agents::is_in;
-use crate::model::draft::{Draft, Fault, Place, is_made_of, shorten, tidy};
+use crate::model::draft::{Draft, Fault, Place, shorten, tidy};
 use crate::model::storage::{Resource, is_path};
 
 /// The statements that may be at the top of a file.
@@ -18,37 +20,18 @@ const DEPTH_MAX: usize = 16;
 /// Limit of resources: many times as many as a cluster has volumes.
 const RESOURCES_MAX: usize = 128;
 
-/// An option, or a section with its content.
-#[derive(Debug)]
-struct Statement {
-    place: Place,
-    words: Vec<String>,
-    section: Option<Vec<Statement>>,
+/// The options with this keyword in a section, at any depth.
+fn options<'a>(section: &'a Statement, keyword: &str) -> Vec<&'a Statement> {
+    let mut found = everywhere(section.inside(), keyword);
+    found.retain(|statement| statement.block.is_none());
+    found
 }
 
-impl Statement {
-    fn word(&self, at: usize) -> &str {
-        self.words.get(at).map_or("", String::as_str)
-    }
-
-    fn inside(&self) -> &[Statement] {
-        self.section.as_deref().unwrap_or(&[])
-    }
-
-    /// The options with this keyword, at any depth.
-    fn options(&self, keyword: &str) -> Vec<&Statement> {
-        let inner = self.inside().iter().flat_map(|inner| inner.options(keyword));
-        let is_one = self.section.is_none() && self.word(0) == keyword;
-        is_one.then_some(self).into_iter().chain(inner).collect()
-    }
-
-    /// The address of `address [ipv4|ipv6] ADDRESS:PORT`.
-    fn address(&self) -> Option<IpAddr> {
-        let mut words = self.words.iter().skip_while(|word| *word != "address");
-        words.find_map(|word| {
-            word.parse().map(|socket: SocketAddr| socket.ip()).or(word.parse()).ok()
-        })
-    }
+/// The address of `[host NAME] address [ipv4|ipv6] ADDRESS:PORT`. kodo chooses the port.
+fn address(option: &Statement) -> Option<IpAddr> {
+    let words = option.words.iter().map(Value::take);
+    let mut words = words.skip_while(|word| *word != "address");
+    words.find_map(|word| word.parse().map(|socket: SocketAddr| socket.ip()).or(word.parse()).ok())
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -95,13 +78,13 @@ fn statements(
     let mut all = Vec::new();
     let mut begun: Option<Statement> = None;
     while let Some((place, token)) = tokens.next() {
-        let new = || Statement { place: place.clone(), words: Vec::new(), section: None };
+        let new = || Statement::new(&place, Vec::new());
         match token {
-            Token::Word(word) => begun.get_or_insert_with(new).words.push(word),
+            Token::Word(word) => begun.get_or_insert_with(new).words.push(Value::new(word)),
             Token::Mark(';') => all.extend(begun.take()),
             Token::Mark('{') if depth < DEPTH_MAX => {
-                let section = Some(statements(tokens, Some(&place), depth + 1)?);
-                all.push(Statement { section, ..begun.take().unwrap_or_else(new) });
+                let block = Some(statements(tokens, Some(&place), depth + 1)?);
+                all.push(Statement { block, ..begun.take().unwrap_or_else(new) });
             }
             Token::Mark('}') if open.is_some() => {
                 all.extend(begun);
@@ -132,26 +115,41 @@ pub(crate) fn is_drbd(path: &str, text: &str) -> bool {
         let opens = |(_, line): (Place, &str)| line.split_whitespace().next() == Some("resource");
         return is_named(path) && numbered(path, text).any(opens);
     };
-    let is_evidence = |statement: &Statement| match statement.word(0) {
-        "resource" => !statement.options("address").is_empty() || is_named(path),
-        "global" => !statement.options("usage-count").is_empty(),
-        "common" => statement.inside().iter().any(|inner| is_in(TUNING, inner.word(0))),
-        "include" => is_named(statement.word(1)),
+    let is_evidence = |statement: &Statement| match statement.keyword() {
+        "resource" => {
+            is_named(path)
+                || ["address", "host"].iter().any(|key| !options(statement, key).is_empty())
+        }
+        "global" => !options(statement, "usage-count").is_empty(),
+        "common" => statement.inside().iter().any(|inner| is_in(TUNING, inner.keyword())),
+        "include" => is_named(statement.peek(1)),
         _ => false,
     };
-    top.iter().all(|statement| is_in(TOP, statement.word(0))) && top.iter().any(is_evidence)
+    top.iter().all(|statement| is_in(TOP, statement.keyword())) && top.iter().any(is_evidence)
 }
 
 /// Reads the files of all nodes. The first definition of a resource is used.
 pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<(), Fault> {
+    let mut read: Vec<Vec<Statement>> = Vec::new();
     for (file, text) in files {
-        for statement in parse(file, text)? {
-            match statement.word(0) {
-                "resource" => resource(draft, &statement),
-                "common" => tuning(draft, &statement, "common"),
-                _ => {}
-            }
+        let top = parse(file, text)?;
+        if read.iter().any(|known| same(known, &top)) {
+            continue;
         }
+        named(&top, "resource").for_each(|section| resource(draft, section));
+        named(&top, "skip").for_each(Statement::take_all);
+        for include in named(&top, "include") {
+            include.parsed(1, |pattern| {
+                let pattern = glob::Pattern::new(pattern.rsplit('/').next()?).ok()?;
+                let mut names = files.iter().filter_map(|(path, _)| path.rsplit('/').next());
+                names.find(|name| pattern.matches(name))
+            });
+        }
+        for option in everywhere(&top, "protocol") {
+            option.parsed(1, |protocol| protocol.eq_ignore_ascii_case("c").then_some(()));
+        }
+        report_unused(draft, &top, &["drbd.conf"]);
+        read.push(top);
     }
     if let ([(file, _), ..], true) = (files, draft.drbd.is_empty()) {
         let why = "the given DRBD files define no resource: pass /etc/drbd.d/*.res too";
@@ -161,29 +159,33 @@ pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<(), Fault> {
 }
 
 fn resource(draft: &mut Draft, section: &Statement) {
-    let name = shorten(section.word(1));
+    let name = shorten(section.take(1));
     let what = format!("DRBD resource {}", tidy(&name));
-    let device = |option: &&Statement| match &option.words[1..] {
-        [path, ..] if is_path(path) => Some(path.clone()),
-        [.., keyword, minor] if keyword == "minor" => Some(format!("/dev/drbd{minor}")),
-        _ => None,
+    let device = |option: &Statement| {
+        let words: Vec<&str> = option.words.iter().map(Value::take).collect();
+        match words[1..] {
+            [path, ..] if is_path(path) => Some(path.to_owned()),
+            [.., "minor", minor] => Some(format!("/dev/drbd{minor}")),
+            _ => None,
+        }
     };
-    let disks = section.options("disk").into_iter().map(|option| option.word(1).to_owned());
-    let mut disks: Vec<String> = disks.filter(|disk| is_path(disk)).collect();
+    let path = |word: &str| is_path(word).then(|| word.to_owned());
+    let disks = options(section, "disk").into_iter().filter_map(|option| option.parsed(1, path));
+    let mut disks: Vec<String> = disks.collect();
     disks.sort();
     disks.dedup();
+    everywhere(section.inside(), "volume").iter().for_each(|volume| _ = volume.take(1));
     // Version 9 may have the addresses in `connection` sections.
-    let connected = section.options("host");
+    let connected = options(section, "host");
     let host = |on: &Statement| {
-        let named = connected.iter().copied().filter(|host| host.word(1) == on.word(1));
-        let mut options = on.options("address").into_iter().chain(named);
-        (on.word(1).to_owned(), options.find_map(Statement::address))
+        let named = connected.iter().copied().filter(|host| host.peek(1) == on.peek(1));
+        (on.take(1).to_owned(), options(on, "address").into_iter().chain(named).find_map(address))
     };
     let new = Resource {
         name,
-        devices: section.options("device").iter().filter_map(device).collect(),
+        devices: options(section, "device").into_iter().filter_map(device).collect(),
         disks,
-        hosts: section.inside().iter().filter(|host| host.word(0) == "on").map(host).collect(),
+        hosts: named(section.inside(), "on").map(host).collect(),
         place: section.place.clone(),
     };
     match draft.drbd.iter().find(|known| known.name == new.name) {
@@ -192,30 +194,7 @@ fn resource(draft: &mut Draft, section: &Statement) {
             let why = format!("{} differs, and is the one imported", known.place);
             draft.note(&new.place, &what, &why);
         }
-        None if draft.drbd.len() < RESOURCES_MAX => {
-            tuning(draft, section, &what);
-            draft.drbd.push(new);
-        }
+        None if draft.drbd.len() < RESOURCES_MAX => draft.drbd.push(new),
         None => draft.lost(&new.place, &what, "too many DRBD resources"),
-    }
-}
-
-/// Reports the options that are not imported, by their keywords only.
-fn tuning(draft: &mut Draft, section: &Statement, what: &str) {
-    for inner in section.inside().iter().filter(|inner| is_in(TUNING, inner.word(0))) {
-        let keywords = inner.inside().iter().map(|option| option.word(0));
-        let keywords: Vec<&str> = keywords.filter(|word| is_made_of(word, "-")).collect();
-        if !keywords.is_empty() {
-            let what = format!("{what}, {}: {}", inner.word(0), keywords.join(", "));
-            let why =
-                "kodo sets DRBD's options itself, and derives its secret from the cluster key";
-            draft.note(&inner.place, &what, why);
-        }
-    }
-    for option in section.options("protocol") {
-        if let protocol @ ("A" | "B") = &*option.word(1).to_ascii_uppercase() {
-            let why = "replication is always synchronous (protocol C)";
-            draft.note(&option.place, &format!("{what}: protocol {protocol}"), why);
-        }
     }
 }

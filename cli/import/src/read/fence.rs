@@ -1,8 +1,9 @@
 //! Fence (STONITH) devices, which become `[[node.fence]]` tables.
 
-use std::collections::BTreeMap;
 use std::net::IpAddr;
 
+use super::statement::{Statement, named};
+use super::value::Value;
 use crate::model::agents::is_in;
 use crate::model::draft::{Draft, Place, is_host, is_made_of, shorten};
 use crate::model::fence::Fence;
@@ -16,9 +17,6 @@ const TARGET: &str = "pcmk_host_list hostname hostlist pcmk_host_map plug port";
 const ADDRESS: &str = "ip ipaddr";
 const USER: &str = "username login userid";
 const PASSWORD: &str = "password passwd";
-/// Parameters that make no difference, or are read under one name only.
-const OTHERS: &str = "ipport systems_uri lanplus interface pcmk_host_check ssl_insecure";
-
 /// Limit of devices: many times as many as a cluster has.
 const DEVICES_MAX: usize = 128;
 
@@ -41,45 +39,48 @@ pub(crate) fn stonith_host(draft: &mut Draft, words: &[&str], place: &Place) {
         true => format!("stonith_host {}", shorten(agent)),
         false => "stonith_host".to_owned(),
     };
-    device(draft, &what, agent, &pairs.collect(), place);
+    let line = |(name, value)| Statement::new(place, vec![Value::new(name), Value::new(value)]);
+    let lines: Vec<Statement> = pairs.map(line).collect();
+    let parameter = |name: &'static str| named(&lines, name).next().map(|line| line.take(1));
+    match device(draft, &what, agent, &parameter, place) {
+        Ok(()) => {
+            for line in lines.iter().filter(|line| !line.is_used()) {
+                let what = format!("{what}: {}", line.keyword());
+                draft.unused(place, &what, &["stonith"], line.keyword());
+            }
+        }
+        Err(why) => draft.lost(place, &what, why),
+    }
 }
 
 fn kind(agent: &str) -> Option<&'static str> {
     is_in(IPMI, agent).then_some("ipmi").or((agent == "fence_redfish").then_some("redfish"))
 }
 
-/// Adds the device with these parameters, or reports why that is not possible. `what` is its name
-/// in notes.
-pub(crate) fn device(
+/// Adds a device, or returns why that is not possible. `what` is its name in notes, and `parameter`
+/// takes a value by its name.
+pub(crate) fn device<'a>(
     draft: &mut Draft,
     what: &str,
     agent: &str,
-    parameters: &BTreeMap<&str, &str>,
+    parameter: &dyn Fn(&'static str) -> Option<&'a str>,
     place: &Place,
-) {
-    let get = |names: &str| names.split(' ').find_map(|name| parameters.get(name).copied());
-    let Some(kind) = kind(agent) else {
-        let why = "kodo fences through a BMC only: write a `[[node.fence]]` for IPMI or Redfish";
-        return draft.lost(place, what, why);
-    };
-    let Some(node) = get(TARGET).and_then(|list| target(draft, list)) else {
-        let why = "its parameters do not name exactly one node to power off: write that node's \
-                   `[[node.fence]]` by hand";
-        return draft.lost(place, what, why);
-    };
+) -> Result<(), &'static str> {
+    let get = |names: &'static str| names.split(' ').find_map(parameter);
+    let kind = kind(agent)
+        .ok_or("kodo fences through a BMC only: write a `[[node.fence]]` for IPMI or Redfish")?;
+    let node = get(TARGET).and_then(|list| target(draft, list)).ok_or(
+        "its parameters do not name exactly one node to power off: write that node's \
+         `[[node.fence]]` by hand",
+    )?;
+    let password = get(PASSWORD);
     let address = match get(ADDRESS).map(|written| (written.parse(), written)) {
         Some((Ok(address), _)) => Ok(address),
-        Some((_, name)) if is_host(name) && Some(name) != get(PASSWORD) => Err(shorten(name)),
-        _ => {
-            return draft.lost(
-                place,
-                what,
-                "it has no address: write its `[[node.fence]]` by hand",
-            );
-        }
+        Some((_, name)) if is_host(name) && Some(name) != password => Err(shorten(name)),
+        _ => return Err("it has no address: write its `[[node.fence]]` by hand"),
     };
     let user = get(USER).filter(|user| !user.is_empty() && is_made_of(user, "._-@"));
-    let user = user.filter(|user| get(PASSWORD).is_none_or(|password| !user.contains(password)));
+    let user = user.filter(|user| password.is_none_or(|password| !user.contains(password)));
     let system = get("systems_uri").and_then(|uri| uri.trim_end_matches('/').rsplit('/').next());
     let fence = Fence {
         node,
@@ -90,15 +91,8 @@ pub(crate) fn device(
         system: system.filter(|id| kind == "redfish" && is_made_of(id, "._-")).map(shorten),
         place: place.clone(),
     };
-    let is_read =
-        |name: &str| [TARGET, ADDRESS, USER, PASSWORD, OTHERS].iter().any(|keys| is_in(keys, name));
-    let others = parameters.keys().copied().filter(|name| !is_read(name) && is_made_of(name, "_-"));
-    let others: Vec<&str> = others.collect();
-    if !others.is_empty() {
-        let why = "these parameters of the fence device are not imported";
-        draft.note(place, &format!("{what}: {}", others.join(", ")), why);
-    }
-    if get("interface") == Some("lan") || agent == "ipmilan" {
+    let is_old = get("lanplus").is_some_and(|word| super::hacf::yes(word) == Some(false));
+    if get("interface") == Some("lan") || is_old || agent == "ipmilan" {
         draft.note(place, what, "kodo uses IPMI 2.0 (lanplus) only: enable it in the BMC");
     }
     // Each other node may have its own line for the same BMC.
@@ -106,10 +100,12 @@ pub(crate) fn device(
         (&known.node, &known.address, known.kind) == (&fence.node, &fence.address, kind)
     };
     if draft.fences.len() >= DEVICES_MAX {
-        draft.lost(place, what, "too many fence devices");
-    } else if !draft.fences.iter().any(is_same) {
+        return Err("too many fence devices");
+    }
+    if !draft.fences.iter().any(is_same) {
         draft.fences.push(fence);
     }
+    Ok(())
 }
 
 /// The only node in a list such as `oak`, `oak,oak.example` or `oak:1`.

@@ -5,7 +5,7 @@ mod nft;
 
 use std::collections::BTreeSet;
 
-use super::tree::{Find, Tree};
+use super::tree::{Disk, Tree};
 use super::{File, text};
 use crate::model::draft::{Draft, Fault, Place};
 use crate::model::firewall::{Chain, Hook, Rule, Verdict};
@@ -62,13 +62,13 @@ pub(crate) fn read(
     draft: &mut Draft,
     files: &[File<'_>],
     others: &[File<'_>],
-    find: Find<'_>,
+    disk: Disk<'_>,
 ) -> Result<BTreeSet<String>, Fault> {
     let given = [files, others].concat();
     let (mut included, mut rulesets) = (BTreeSet::new(), Vec::new());
     for file in files {
         let (mut tree, mut own) =
-            (Tree::new("/etc/nftables.conf", *file, &given, find), Draft::default());
+            (Tree::new("/etc/nftables.conf", *file, &given, disk), Draft::default());
         let chains = match iptables::is_saved(file.1) {
             true => iptables::read(*file),
             false => nft::read(&mut own, &mut tree, *file),

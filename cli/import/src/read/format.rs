@@ -243,15 +243,15 @@ impl Format {
         })
     }
 
-    /// The format whose usual file name is part of this name.
-    fn named(name: &str) -> Option<Self> {
+    /// The format whose usual file name is part of this file's name.
+    fn named(path: &str) -> Option<Self> {
         let names = [
             ("haresources", Self::HaResources),
             ("authkeys", Self::AuthKeys),
             ("ha.cf", Self::HaCf),
             ("keepalived", Self::Keepalived),
         ];
-        let name = name.to_ascii_lowercase();
+        let name = path.rsplit('/').next().unwrap_or(path).to_ascii_lowercase();
         let mut known = names.into_iter().filter(|(part, _)| name.contains(part));
         known.next().map(|(_, format)| format)
     }

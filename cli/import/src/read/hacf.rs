@@ -102,6 +102,9 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
                 "ucast" | "ucast6" => {
                     // The line names a receiver, but not which node that is.
                     let address = rest.get(1).and_then(|address| address.parse().ok());
+                    if address.is_none() {
+                        draft.note(&place, line, "only a numeric address becomes a node's address");
+                    }
                     let address = address.map(|address| NodeAddress { node: None, address });
                     medium(&mut media, first, &place).addresses.extend(address);
                 }
@@ -113,7 +116,12 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
                     draft.note(&place, line, why);
                 }
                 "udpport" => match udp_port(first) {
-                    Some(port) => draft.udp_port = Some(port),
+                    Some(port) => {
+                        if let Some(other) = draft.udp_port.replace(port).filter(|own| *own != port)
+                        {
+                            draft.note(&place, line, &format!("it replaces the UDP port {other}"));
+                        }
+                    }
                     None => draft.note(&place, line, "not a port number"),
                 },
                 "serial" => {
@@ -167,7 +175,8 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
             _ if nodes.is_empty() => {}
             None => list = Some((nodes, *file)),
             Some((known, _)) if *known == nodes => {}
-            Some((_, there)) => {
+            Some((known, there)) => {
+                known.symmetric_difference(&nodes).for_each(|name| draft.doubt(name));
                 let why =
                     format!("{there} lists different nodes: the cluster file has all of them");
                 draft.guessed(&Place::new(file, 1), "its nodes", &why);

@@ -7,10 +7,10 @@ use super::text;
 use crate::model::agents::{DATABASE_START, database, is_in, no_place, recipe, setting};
 use crate::model::balancer;
 use crate::model::draft::{
-    Draft, Failback, Fault, Group, Member, Place, Service, is_host, shorten,
+    Draft, Failback, Fault, Group, Member, Place, Service, Words, is_host, shorten,
 };
-use crate::model::network::{Interface, Vip, address};
-use crate::model::storage::{self, Mirror, Mount};
+use crate::model::network::{Interface, Vip, address, is_vip};
+use crate::model::storage::{self, Mirror, Mount, Volume};
 use crate::model::time::Time;
 
 /// The timeout that a start or stop gets.
@@ -59,6 +59,7 @@ pub(crate) fn read(
             }
             let group = group(draft, scripts, &place, (&node, members), failback);
             draft.group(group);
+            draft.needs_no_quorum.get_or_insert_with(|| place.clone());
             known.insert(line, place);
         }
     }
@@ -88,7 +89,7 @@ fn group(
     let name = draft.fresh(&format!("group-{node}"));
     for word in words {
         let (agent, rest) = word.split_once("::").unwrap_or((word, ""));
-        let is_address = matches!(agent, "IPaddr" | "IPaddr2" | "IPv6addr");
+        let is_address = is_vip(agent);
         let written = match is_address {
             // An IPv6 address may itself contain `::`.
             true if address(rest).is_some() => rest,
@@ -122,7 +123,9 @@ fn group(
             let get = |at: usize| parameters.get(at).copied().unwrap_or("");
             let mount = Mount { device: get(0), directory: get(1), kind: get(2), options: get(3) };
             let id = mount.directory.rsplit('/').find(|part| !part.is_empty()).unwrap_or("data");
-            members.extend(mount.volume(draft, &format!("{id}-volume"), place).map(Member::Volume));
+            let volume = mount.volume(draft, &format!("{id}-volume"), place);
+            let timeouts = timeouts(DATABASE_START);
+            members.extend(volume.map(|volume| Member::Volume(Volume { timeouts, ..volume })));
         } else if let Some(service) = scripts.service(draft, agent, ("", agent), &parameters, place)
         {
             members.push(patient(service));
@@ -157,9 +160,13 @@ fn group(
 /// A service with explicit timeouts for start and stop.
 fn patient(mut service: Service) -> Member {
     let start = database(service.recipe).map_or(TIMEOUT, |_| DATABASE_START);
-    let word = |(key, time)| (key, format!("\"{time}\"   # Heartbeat had no timeout"));
-    service.words.extend([("start_timeout", start), ("stop_timeout", TIMEOUT)].map(word));
+    service.words.extend(timeouts(start));
     Member::Service(service)
+}
+
+fn timeouts(start: Time) -> Words {
+    let word = |(key, time)| (key, format!("\"{time}\"   # Heartbeat had no timeout"));
+    [("start_timeout", start), ("stop_timeout", TIMEOUT)].map(word).into()
 }
 
 /// Whether a word is a resource that no other format has: one of Heartbeat's own scripts with a

@@ -2,11 +2,9 @@
 
 use super::{File, text};
 use crate::model::agents::is_in;
-use crate::model::balancer::{
-    Balancer, Endpoint, FIREWALL_MARK, Forward, NO_EQUIVALENT, Probe, Server, weight,
-};
+use crate::model::balancer::{Balancer, Endpoint, FIREWALL_MARK, Forward, Probe, Server, weight};
 use crate::model::draft::{Draft, Place, shorten};
-use crate::model::reasons::reason;
+
 use crate::model::time::Time;
 
 /// The long options, with their short forms.
@@ -145,5 +143,5 @@ fn server(
 }
 
 fn unknown(draft: &mut Draft, place: &Place, option: &str) {
-    draft.note(place, &shorten(option), reason("ipvsadm", option).unwrap_or(NO_EQUIVALENT));
+    draft.unused(place, &shorten(option), &["ipvsadm"], option);
 }

@@ -14,18 +14,12 @@ mod virtual_server;
 use std::collections::BTreeSet;
 
 use instance::Instance;
-use language::{Source, Statement, named};
+use language::Source;
 
 use super::File;
-use crate::model::agents::is_secret;
-use crate::model::balancer::NO_EQUIVALENT;
-use crate::model::draft::Table;
-use crate::model::draft::{Draft, Fault, NODES_MAX, Place, Timing, is_host, shorten};
-use crate::model::reasons::reason;
+use super::statement::{self, Statement, named, report_unused};
+use crate::model::draft::{Draft, Fault, NODES_MAX, Place, Table, Timing, Weight, is_host};
 use crate::model::time::Time;
-
-/// Limit of characters of a block in its note.
-const BLOCK_MAX: usize = 4_000;
 
 /// One node's view: the content of its file.
 struct View {
@@ -75,7 +69,7 @@ pub(crate) fn read(
             let blocks = source.blocks(host.as_deref())?;
             let same = |view: &&View| host.is_some() && view.named == host;
             if let Some(known) = views.iter().find(same) {
-                if !language::same(&known.blocks, &blocks) {
+                if !statement::same(&known.blocks, &blocks) {
                     let what = format!("its lines for {}", host.unwrap_or_default());
                     let why = format!("{} differs, and is the one imported", known.file);
                     draft.lost(&Place::new(file, 1), &what, &why);
@@ -100,34 +94,26 @@ pub(crate) fn read(
     }
     name(draft, &mut views)?;
     for View { blocks, .. } in &views {
-        blocks.iter().for_each(|block| foreign(draft, block, blocks));
+        blocks.iter().for_each(|block| read_block(draft, block, blocks));
     }
-    let has_scripts = !draft.behaviour.watches.is_empty();
     let forwarding = views.iter().find_map(|view| routes::forwarding(&view.blocks));
     draft.forwards = draft.forwards.take().or(forwarding.map(|line| line.place.clone()));
-    let slowest = views.iter().flat_map(|view| &view.instances);
-    if let Some((advert, place)) = slowest.map(|instance| instance.advert.clone()).max() {
-        let source = match &place {
-            Some(place) => place.to_string(),
-            None => "keepalived's default".to_owned(),
-        };
+    for (advert, place) in views.iter().flat_map(|view| &view.instances).map(|own| &own.advert) {
+        let source = place.as_ref().map_or("keepalived's default".to_owned(), Place::to_string);
         // A backup waits for three missed adverts, and up to one more interval.
-        draft.timing.get_or_insert_with(|| Timing {
-            keepalive: advert,
+        draft.keep_slower(Timing {
+            keepalive: *advert,
             deadtime: Time(advert.0.saturating_mul(4)),
             source: format!("from {source}: three missed advertisements, plus up to one interval"),
-            place,
+            place: place.clone(),
             ..Timing::default()
         });
     }
+    draft.needs_no_quorum = Some(Place::new(&views[0].file, 1));
     shared::join(draft, &views);
-    for list in views
-        .iter()
-        .flat_map(|view| &view.blocks)
-        .flat_map(|block| named(block.inside(), "track_script"))
-        .filter(|_| !has_scripts)
-    {
-        draft.lost(&list.place, &shown(list), "its `vrrp_script` is not in the given files");
+    for View { blocks, .. } in &views {
+        tracking::report_undefined(draft, blocks);
+        report_unused(draft, blocks, &["keepalived.conf"]);
     }
     Ok(parts)
 }
@@ -136,7 +122,7 @@ fn router_id(blocks: &[Statement]) -> Option<String> {
     let mut lines =
         named(blocks, "global_defs").flat_map(|globals| named(globals.inside(), "router_id"));
     let line = lines.next()?;
-    Some(line.word(1).to_lowercase()).filter(|name| is_host(name))
+    Some(line.take(1).to_lowercase()).filter(|name| is_host(name))
 }
 
 /// Names every node, and adds nodes whose file is missing.
@@ -159,14 +145,24 @@ fn name(draft: &mut Draft, views: &mut [View]) -> Result<(), Fault> {
             machine.remark = view.by_router.then_some(remark);
         }
     }
-    // The lists of peers show how many nodes there are.
-    let instances = views.iter().flat_map(|view| &view.instances);
-    let most = instances.map(|instance| instance.peers.len() + 1).max();
+    let instances: Vec<&Instance> = views.iter().flat_map(|view| &view.instances).collect();
+    // A file without an instance may be a part of another one.
+    for view in views.iter().filter(|view| view.instances.is_empty() && !instances.is_empty()) {
+        draft.doubt(&view.node);
+    }
+    let most = instances.iter().map(|instance| instance.routers(&instances)).max();
     for _ in views.len()..most.unwrap_or(1).clamp(2, NODES_MAX) {
         let what = draft.unnamed(from, "REPLACE: the machine whose file was not given");
+        draft.doubt(&what);
         let why = "the keepalived.conf of this machine was not given: pass that file too, or check \
              the node's position in `prefer`";
         draft.guessed(&Place::new(&views[0].file, 1), &what, why);
+    }
+    if let ([view], 3..) = (&*views, draft.nodes.len() - from)
+        && view.instances.iter().all(|instance| instance.own.is_none())
+    {
+        let why = "if `unicast_peer` lists this machine too, there is one node too many, and a pair would not fail over: pass the other machine's file too";
+        draft.say(Weight::NoFailover, &Place::new(&view.file, 1), "the number of nodes", why);
     }
     draft.listed = Some(views[0].file.clone());
     Ok(())
@@ -175,99 +171,42 @@ fn name(draft: &mut Draft, views: &mut [View]) -> Result<(), Fault> {
 /// Converts `lvs_timeouts tcp SECONDS tcpfin SECONDS udp SECONDS`, in which each part is optional.
 fn convert_lvs_timeouts(draft: &mut Draft, line: &Statement) {
     let seconds = |(word, key)| {
-        let at = [1, 3, 5].into_iter().find(|at| line.word(*at) == word)?;
+        let at = [1, 3, 5].into_iter().find(|at| line.peek(*at) == word)?;
+        let seconds = line.parsed(at + 1, |seconds| seconds.parse::<u32>().ok())?;
+        line.take(at);
         // With 0, the kernel's own time stays.
-        let seconds = line.word(at + 1).parse::<u32>().ok().filter(|number| *number > 0)?;
+        let seconds = Some(seconds).filter(|seconds| *seconds > 0)?;
         Some((key, format!("\"{seconds}s\"")))
     };
     let names = [("tcp", "tcp_timeout"), ("tcpfin", "tcp_fin_timeout"), ("udp", "udp_timeout")];
     let keys: Vec<_> = names.into_iter().filter_map(seconds).collect();
-    let (place, was, header) = (line.place.clone(), shown(line), "[balancing]");
+    let (place, was, header) = (line.place.clone(), line.clone().shown(), "[balancing]");
     // Each node's file has the line.
     match draft.tables.iter().find(|table| table.header == header) {
         Some(known) if known.keys == keys => {}
         Some(_) => draft.dropped(&place, &was, "another file has other timeouts"),
-        None if keys.is_empty() => draft.dropped(&place, &was, "it names no time in seconds"),
+        None if keys.is_empty() => {}
         None => {
             draft.table(Table { place, was, header, keys, groups: Vec::new() });
         }
     }
 }
 
-/// Reports a block or line outside of the instances.
-fn foreign(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
-    match block.word(0) {
-        // Read elsewhere.
-        "virtual_server_group" => {}
+/// Reads a block of a file, except for what an [`Instance`] has.
+fn read_block(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
+    match block.keyword() {
         "vrrp_instance" | "vrrp_sync_group" => tracking::interfaces(draft, block),
         "vrrp_script" | "vrrp_track_process" => tracking::read(draft, block, blocks),
         "static_routes" => routes::read(draft, block),
         "global_defs" => {
-            let mut rest = block.clone();
-            let inside = rest.block.get_or_insert_default();
-            inside.retain(|line| match line.word(0) {
-                "lvs_timeouts" => {
-                    convert_lvs_timeouts(draft, line);
-                    false
-                }
-                other => other != "router_id",
-            });
-            if !inside.is_empty() {
-                let why = "not imported; for alerts add `[[mail]]` or `[[snmp.trap]]` (docs/operate/monitoring.md)";
-                draft.dropped(&block.place, &shown(&rest), why);
+            block.take(0);
+            named(block.inside(), "router_id").for_each(Statement::take_all);
+            for line in named(block.inside(), "lvs_timeouts") {
+                convert_lvs_timeouts(draft, line);
             }
         }
         "virtual_server" => virtual_server::read(draft, block, blocks),
-        "real_server" => draft.lost(&block.place, &shown(block), "it is in no `virtual_server`"),
-        other => {
-            let why = reason("keepalived.conf", other).unwrap_or(NO_EQUIVALENT);
-            draft.note(&block.place, &shown(block), why);
-        }
-    }
-}
-
-/// A statement as one line for a note. Only the program of a command is shown: its arguments may
-/// contain passwords, and the cluster file is mailed and committed.
-fn shown(statement: &Statement) -> String {
-    let mut out = String::new();
-    show(statement, 0, &mut out);
-    out.trim_end_matches(';').to_owned()
-}
-
-fn show(statement: &Statement, depth: usize, out: &mut String) {
-    if out.len() > BLOCK_MAX {
-        return;
-    }
-    let name = statement.word(0);
-    let odd = |word: &str| {
-        word.contains(|c: char| c.is_whitespace() || "@?=".contains(c)) || word.starts_with('-')
-    };
-    let plain = |word: &str| {
-        if odd(word) { "...".to_owned() } else { shorten(word) }
-    };
-    let values = statement.words.get(1..).unwrap_or(&[]);
-    let is_command = ["script", "notify", "quorum_", "misc_", "_cmd", "process"];
-    let mut words = vec![plain(name)];
-    if is_secret(name) && !values.is_empty() {
-        words.push("...".to_owned());
-    } else if statement.block.is_none() && is_command.iter().any(|part| name.contains(part)) {
-        let mut command = values.iter().flat_map(|value| value.split_whitespace());
-        words.extend(command.next().filter(|program| !odd(program)).map(shorten));
-        words.extend(command.next().map(|_| "...".to_owned()));
-    } else {
-        words.extend(values.iter().map(|value| plain(value)));
-    }
-    out.push_str(&words.join(" "));
-    let Some(block) = &statement.block else {
-        out.push(';');
-        return;
-    };
-    out.push_str(if depth == 0 { ":" } else { " {" });
-    for inner in block {
-        out.push(' ');
-        show(inner, depth + 1, out);
-    }
-    if depth > 0 {
-        out.push_str(" }");
+        "real_server" => draft.lost(&block.place, &block.shown(), "it is in no `virtual_server`"),
+        _ => {}
     }
 }

@@ -19,7 +19,7 @@ const GLOBAL: &str = "checktimeout connecttimeout negotiatetimeout checkinterval
                       emailalertstatus emailalertfrom smtp cleanstop maintenancedir";
 
 /// An assignment. The names for IPv6, such as `real6`, lose their 6.
-fn assignment<'a>(place: &Place, line: &'a str) -> Option<Assignment<'a>> {
+fn assignment(place: &Place, line: &str) -> Option<Assignment> {
     let mut line = Assignment::parse(place, line)?;
     if is_in("virtual6 real6 fallback6", &line.name) {
         line.name.pop();
@@ -36,7 +36,7 @@ pub(crate) fn is_ldirectord(text: &str) -> bool {
 
 pub(crate) fn read(draft: &mut Draft, (file, text): File<'_>) {
     let mut global = Block::default();
-    let mut services: Vec<Block<'_>> = Vec::new();
+    let mut services: Vec<Block> = Vec::new();
     for ((place, line), raw) in text::numbered(file, text).zip(text.lines()) {
         let Some(line) = assignment(&place, line) else {
             if !text::uncommented(line).is_empty() {
@@ -66,7 +66,7 @@ pub(crate) fn read(draft: &mut Draft, (file, text): File<'_>) {
     global.report_unused(draft, "ldirectord.cf");
 }
 
-fn service(draft: &mut Draft, own: &Block<'_>, global: &Block<'_>) -> Result<Balancer, String> {
+fn service(draft: &mut Draft, own: &Block, global: &Block) -> Result<Balancer, String> {
     let at = match own.value("virtual").unwrap_or("") {
         mark if mark.parse::<u32>().is_ok() => Err(FIREWALL_MARK),
         written => Endpoint::parse(written),
@@ -85,16 +85,17 @@ fn service(draft: &mut Draft, own: &Block<'_>, global: &Block<'_>) -> Result<Bal
     balancer.name = own.value("servicename").map(str::to_owned);
     balancer.sticky = own.time("persistent");
     if let Some(line) = own.get("fallback").or(global.get("fallback")) {
-        balancer.emergency(
-            draft,
-            &line.place,
-            Endpoint::parse(line.value().split_whitespace().next().unwrap_or("")),
-        );
+        let mut words = line.value().split_whitespace();
+        balancer.emergency(draft, &line.place, Endpoint::parse(words.next().unwrap_or("")));
+        if let Some(method) = words.next() {
+            let why = "an emergency server has the forwarding method of the other servers";
+            draft.note(&line.place, &format!("fallback {}", shorten(method)), why);
+        }
     }
     let probe = check::read(draft, &balancer, own, global);
     for line in own.all("real") {
         if let Err(why) = real(draft, line, &probe, &mut balancer.servers) {
-            let at = line.written.split_whitespace().next().unwrap_or("");
+            let at = line.written.take().split_whitespace().next().unwrap_or("");
             draft.lost(&line.place, &format!("real={}", shorten(at)), why);
         }
     }
@@ -104,12 +105,12 @@ fn service(draft: &mut Draft, own: &Block<'_>, global: &Block<'_>) -> Result<Bal
 /// `ADDRESS[->ADDRESS][:PORT] [METHOD] [WEIGHT] ["REQUEST", "RECEIVE"]`
 fn real(
     draft: &mut Draft,
-    line: &Assignment<'_>,
+    line: &Assignment,
     probe: &Probe,
     servers: &mut Vec<Server>,
 ) -> Result<(), &'static str> {
     let (place, mut probe) = (&line.place, probe.clone());
-    let mut parts = line.written.split('"');
+    let mut parts = line.written.take().split('"');
     let mut words = parts.next().unwrap_or("").split_whitespace();
     let (written, mut forward, mut share) = (words.next().unwrap_or(""), Forward::Direct, 1);
     for word in words {

@@ -17,7 +17,7 @@ struct Part<'a> {
     place: Place,
     kind: &'a str,
     name: &'a str,
-    lines: Block<'a>,
+    lines: Block,
     inner: Vec<Part<'a>>,
 }
 
@@ -109,8 +109,8 @@ pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<(), Fault> {
 /// Adds both nodes, their addresses and their timing.
 fn directors(draft: &mut Draft, whole: &Part<'_>) {
     let (global, place) = (&whole.lines, &whole.place);
-    for used in ["service", "backup_active", "heartbeat"] {
-        global.get(used);
+    for (name, usual) in [("service", "lvs"), ("backup_active", "1"), ("heartbeat", "1")] {
+        global.parsed(name, |value| (value == usual).then_some(()));
     }
     let is_first = draft.nodes.is_empty();
     let nodes = ["Piranha's primary director", "Piranha's backup director"]
@@ -128,7 +128,7 @@ fn directors(draft: &mut Draft, whole: &Part<'_>) {
             draft.media.push(Medium { traffic, interface: None, addresses, place });
         }
     }
-    draft.udp_port = draft.udp_port.or(global.parsed("heartbeat_port", port)).or(Some(539));
+    draft.udp_port = draft.udp_port.or_else(|| global.parsed("heartbeat_port", port)).or(Some(539));
     if global.time("keepalive").and(global.time("deadtime")).is_none() {
         draft.guessed(
             place,
@@ -139,18 +139,12 @@ fn directors(draft: &mut Draft, whole: &Part<'_>) {
     if let (Some(keepalive), Some(deadtime)) = (global.time("keepalive"), global.time("deadtime")) {
         let source = format!("from {}", place.file);
         let place = global.get("deadtime").map(|line| line.place.clone());
-        draft.timing.get_or_insert(Timing {
-            keepalive,
-            deadtime,
-            source,
-            place,
-            ..Timing::default()
-        });
+        draft.keep_slower(Timing { keepalive, deadtime, source, place, ..Timing::default() });
     }
 }
 
 /// `ADDRESS INTERFACE`, with the netmask from another line.
-fn vip(draft: &mut Draft, lines: &Block<'_>, name: &str, mask: &str) -> Option<Vip> {
+fn vip(draft: &mut Draft, lines: &Block, name: &str, mask: &str) -> Option<Vip> {
     let line = lines.get(name)?;
     let mut words = line.value().split_whitespace();
     let Ok(address) = words.next()?.parse() else {
@@ -205,10 +199,11 @@ fn service(draft: &mut Draft, part: &Part<'_>, forward: Forward) -> Result<Balan
     Ok(balancer)
 }
 
-fn check(draft: &mut Draft, own: &Block<'_>, udp: bool) -> Probe {
+fn check(draft: &mut Draft, own: &Block, udp: bool) -> Probe {
     let kind = if udp { "udp" } else { "tcp" };
     let mut probe = Probe { kind, timeout: own.time("timeout"), ..Probe::default() };
     if let Some(line) = own.get("send_program") {
+        line.value();
         draft.lost(&line.place, "send_program", NO_PROGRAM);
         probe.stand_in(udp, "the old check was a program");
         return probe;
@@ -225,6 +220,14 @@ fn check(draft: &mut Draft, own: &Block<'_>, udp: bool) -> Probe {
             probe.request(draft, &line.place, path);
             let mut host = headers.iter().skip_while(|word| !word.eq_ignore_ascii_case("host:"));
             probe.host = host.nth(1).map(|host| (*host).to_owned());
+            if headers.iter().any(|word| word.ends_with(':') && !word.eq_ignore_ascii_case("host:"))
+            {
+                draft.dropped(
+                    &line.place,
+                    "the headers of `send`",
+                    "a health check sends only `Host`",
+                );
+            }
             let Some(line) = own.get("expect") else { return probe };
             match line.value().split_whitespace().collect::<Vec<_>>()[..] {
                 [version, status, ..] if version.starts_with("HTTP") => {

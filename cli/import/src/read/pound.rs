@@ -14,7 +14,7 @@ use headers::Headers;
 use language::Directive;
 
 use super::File;
-use crate::model::balancer::{Endpoint, NO_EQUIVALENT, port};
+use crate::model::balancer::{Endpoint, port};
 use crate::model::draft::{Draft, Fault, Place, listed, quoted};
 use crate::model::proxy::Proxy;
 use crate::model::reasons::reason;
@@ -101,13 +101,7 @@ fn unused(draft: &mut Draft, line: &Directive) {
     let name = if line.name.starts_with("err") { "err" } else { &line.name };
     match reason("pound.cfg lost", name) {
         Some(why) => draft.lost(&line.place, &line.shown(), why),
-        None => {
-            draft.note(
-                &line.place,
-                &line.shown(),
-                reason("pound.cfg", name).unwrap_or(NO_EQUIVALENT),
-            );
-        }
+        None => draft.unused(&line.place, &line.shown(), &["pound.cfg"], name),
     }
 }
 

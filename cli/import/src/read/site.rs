@@ -11,7 +11,7 @@ mod unbound;
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 
-use super::tree::{Find, Tree};
+use super::tree::{Disk, Tree};
 use super::{File, text};
 use crate::model::behaviour::{Host, Listener, Server};
 use crate::model::draft::{Draft, Place, shorten};
@@ -231,7 +231,7 @@ pub(crate) fn read<'a>(
     draft: &mut Draft,
     files_of: impl Fn(Program) -> Vec<File<'a>>,
     others: &[File<'a>],
-    find: Find<'_>,
+    disk: Disk<'_>,
 ) -> BTreeSet<String> {
     let mut used = BTreeSet::new();
     for program in Program::ALL {
@@ -253,7 +253,7 @@ pub(crate) fn read<'a>(
         let mut site = Site {
             draft,
             program,
-            tree: Tree::new(&path, *main, &given, find),
+            tree: Tree::new(&path, *main, &given, disk),
             port: HEALTH_PORT + program as u16,
             addresses,
             ports,

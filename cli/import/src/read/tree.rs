@@ -1,7 +1,8 @@
 //! Finds the files of the old machine on this host, and collects them by their old paths.
 //!
-//! A file is looked for in a copy of the machine, if the configuration is below its `etc`, `usr` or `opt`; then
-//! relative to the configuration; then by its name, beside the configuration or among the given files.
+//! A file is looked for in a copy of the machine, if the configuration is below its `etc`, `usr` or `opt`;
+//! then relative to the configuration; then below each directory further above; then by its name,
+//! beside the configuration or among the given files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -11,6 +12,28 @@ use crate::model::draft::Place;
 
 /// Lists what matches a pattern on this host, and all below each directory. It follows no link.
 pub type Find<'a> = &'a dyn Fn(&str) -> Result<Vec<(String, Found)>, String>;
+
+/// This host's files.
+#[derive(Clone, Copy)]
+pub(crate) struct Disk<'a> {
+    /// The directory that all given files share, with its final slash. It may be empty.
+    directory: &'a str,
+    find: Find<'a>,
+}
+
+impl<'a> Disk<'a> {
+    pub(crate) fn around(files: &'a [Source], find: Find<'a>) -> Self {
+        let first = files.first().map_or("", |file| &file.path);
+        let mut above = first.rmatch_indices('/').map(|(at, _)| &first[..=at]);
+        let is_shared = |own: &&str| files.iter().all(|file| file.path.starts_with(own));
+        Self { directory: above.find(is_shared).filter(|own| *own != "/").unwrap_or(""), find }
+    }
+
+    /// The name of a file in messages, which is the same from any working directory.
+    pub(crate) fn name(self, path: &str) -> &str {
+        path.strip_prefix(self.directory).unwrap_or(path)
+    }
+}
 
 /// What is at a path.
 #[derive(Clone, Debug)]
@@ -27,12 +50,12 @@ const LINKS: usize = 4096;
 const DEPTH: usize = 8;
 
 pub(crate) struct Tree<'a> {
-    find: Find<'a>,
+    disk: Disk<'a>,
     given: &'a [File<'a>],
     /// The program's directory on the old machine, and on this host. Each ends with a slash, or is empty.
-    home: (String, &'a str),
+    home: (String, String),
     /// The base directory of relative paths: its path on a node, and its path on this host.
-    prefix: Option<(&'static str, &'a str)>,
+    prefix: Option<(&'static str, String)>,
     /// By their old paths.
     files: BTreeMap<String, Source>,
     /// Given files whose old paths are known.
@@ -63,6 +86,15 @@ fn roots<'a>(home: &'a str, usual: &str) -> impl Iterator<Item = &'a str> {
     splits.filter(move |(_, below)| is_top(below)).map(|(root, _)| root)
 }
 
+/// The directories at least two levels above `home`, the nearest first. This host's own root is one of
+/// them only for a `pattern` in the same two top directories as `home`.
+fn possible_roots<'a>(home: &'a str, pattern: &str) -> impl Iterator<Item = &'a str> {
+    let is_related = home.split('/').take(3).eq(pattern.split('/').take(3));
+    let ends = home.rmatch_indices('/').map(|(at, _)| at + 1);
+    let above = ends.chain((!home.starts_with('/')).then_some(0)).skip(2).map(|end| &home[..end]);
+    above.filter(move |root| *root != "/" || is_related)
+}
+
 /// Makes `path` absolute, and resolves `.` and `..`. A relative path starts at `directory`.
 pub(crate) fn absolute(directory: &str, path: &str) -> String {
     let mut parts = Vec::new();
@@ -82,12 +114,12 @@ impl<'a> Tree<'a> {
         old_path: &str,
         (path, text): File<'a>,
         given: &'a [File<'a>],
-        find: Find<'a>,
+        disk: Disk<'a>,
     ) -> Self {
         let mut tree = Tree {
-            find,
+            disk,
             given,
-            home: (split(old_path).0.to_owned(), split(path).0),
+            home: (split(old_path).0.to_owned(), [disk.directory, split(path).0].concat()),
             prefix: None,
             files: BTreeMap::new(),
             placed: BTreeMap::new(),
@@ -102,7 +134,7 @@ impl<'a> Tree<'a> {
     /// If the configuration is in `PREFIX/conf/`, as for a program built from source, maps paths
     /// below `on_node` to `PREFIX` on this host.
     pub(crate) fn set_prefix(&mut self, on_node: &'static str) {
-        self.prefix = self.home.1.strip_suffix("conf/").map(|here| (on_node, here));
+        self.prefix = self.home.1.strip_suffix("conf/").map(|here| (on_node, here.to_owned()));
     }
 
     /// Marks every given file with this content as used. There may be several, one from each node.
@@ -128,22 +160,24 @@ impl<'a> Tree<'a> {
             return Ok(vec![(pattern.to_owned(), file.clone())]);
         }
         let ((directory, name), (old_home, home)) = (split(pattern), &self.home);
+        let home = home.as_str();
         let roots = roots(home, old_home).map(|root| ("/", root));
-        let beside = (!pattern.contains(['*', '?', '['])).then_some((directory, *home));
-        let own = (&**old_home, *home);
+        let beside = (!pattern.contains(['*', '?', '['])).then_some((directory, home));
+        let own = (&**old_home, home);
         // The files below a program's own prefix win over those of a package that was also installed.
-        let built = self.prefix.into_iter().flat_map(|prefix| [own, prefix]);
-        let working_directory =
-            (home.matches('/').count() > 1 && !home.starts_with('/')).then_some(("/", ""));
-        for (old, here) in built.chain(roots).chain([own]).chain(working_directory).chain(beside) {
+        let built = self.prefix.iter().flat_map(|(old, here)| [own, (*old, here.as_str())]);
+        let possible = possible_roots(home, pattern).map(|root| ("/", root));
+        for (old, here) in built.chain(roots).chain([own]).chain(possible).chain(beside) {
             let Some(rest) = pattern.strip_prefix(old).filter(|rest| !rest.is_empty()) else {
                 continue;
             };
-            let (here, mut all) = (here.trim_start_matches("./"), Vec::new());
-            for (path, found) in (self.find)(&(glob::Pattern::escape(here) + rest))? {
+            let mut all = Vec::new();
+            for (path, found) in (self.disk.find)(&(glob::Pattern::escape(here) + rest))? {
                 let at = absolute(old, path.strip_prefix(here).unwrap_or(&path));
                 match found {
-                    Found::File(bytes) => all.push((at, Source { path, bytes })),
+                    Found::File(bytes) => {
+                        all.push((at, Source { path: self.disk.name(&path).to_owned(), bytes }));
+                    }
                     Found::Link(_) if depth == DEPTH || *links == LINKS => {
                         return Err("it has too many symbolic links".into());
                     }
@@ -152,6 +186,7 @@ impl<'a> Tree<'a> {
                         let to = absolute(split(&at).0, &to);
                         let found = self.look(&to, depth + 1, links)?;
                         if found.is_empty() {
+                            let path = self.disk.name(&path);
                             return Err(format!("{path} is a link to {to}, which was not found"));
                         }
                         all.extend(

@@ -27,6 +27,7 @@ struct Check<'a> {
 pub(crate) fn check(draft: &mut Draft, text: &str) {
     // The writer has already checked that the parser accepts `text`.
     let Ok(cluster) = super::refused::parse(text) else { return };
+    super::failover::check(draft, &cluster);
     let explained = draft
         .notes
         .iter()

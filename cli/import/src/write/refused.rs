@@ -5,7 +5,8 @@ use kodo_config::{Cluster, Diagnostic, FileKind, Severity};
 use super::network::Network;
 use super::render::render;
 use super::timing;
-use crate::model::draft::{Draft, Group, Place, Table, Words};
+use crate::model::draft::{Draft, Group, Member, Place, Table, Words};
+use crate::model::storage::Volume;
 use crate::model::time::Time;
 
 /// Deadtimes to try with a mirrored volume, whose writes block while a lost node is waited for.
@@ -56,7 +57,7 @@ pub(super) fn udp_port(draft: &mut Draft, network: &Network) {
 }
 
 /// The place for a note on a setting whose line is unknown.
-fn first_file(draft: &Draft) -> Place {
+pub(super) fn first_file(draft: &Draft) -> Place {
     Place::new(draft.listed.as_deref().unwrap_or("the old files"), 1)
 }
 
@@ -89,11 +90,23 @@ pub(super) fn volumes(draft: &mut Draft, network: &Network) {
     let mut trial = only_nodes(draft);
     for at in 0..draft.groups.len() {
         let Some(volume) = draft.groups[at].volume().cloned() else { continue };
-        trial.groups = vec![Group { words: Vec::new(), ..draft.groups[at].clone() }];
-        if let Err(why) = validate(&trial, network) {
-            draft.groups[at].members.retain(|member| member.volume().is_none());
-            let what = format!("the file system at {}", volume.mount);
-            draft.lost(&volume.place, &what, &refusal(&why));
+        let mut validate_with = |timeouts: Words| {
+            let mut group = Group { words: Vec::new(), ..draft.groups[at].clone() };
+            group.members[0] = Member::Volume(Volume { timeouts, ..volume.clone() });
+            trial.groups = vec![group];
+            validate(&trial, network).map(|()| trial.groups[0].members[0].clone())
+        };
+        let what = format!("the file system at {}", volume.mount);
+        match validate_with(volume.timeouts.clone()) {
+            Ok(_) => {}
+            Err(why) if let Ok(bare) = validate_with(Words::new()) => {
+                draft.groups[at].members[0] = bare;
+                draft.lost(&volume.place, &format!("the timeouts of {what}"), &refusal(&why));
+            }
+            Err(why) => {
+                draft.groups[at].members.remove(0);
+                draft.lost(&volume.place, &what, &refusal(&why));
+            }
         }
     }
 }

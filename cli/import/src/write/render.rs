@@ -109,7 +109,7 @@ pub(super) fn render(draft: &Draft, network: &Network) -> String {
         machine(&mut out, draft, network, index, node);
         fences(&mut out, draft, node, &mut taken);
     }
-    let mut ports: Vec<u16> = draft.proxies.iter().map(|proxy| proxy.port).collect();
+
     for parts in
         draft.groups.iter().flat_map(|group| group.members.chunk_by(Member::is_listed_with))
     {
@@ -117,11 +117,7 @@ pub(super) fn render(draft: &Draft, network: &Network) -> String {
             Member::Vip(_) => {
                 lists::table(&mut out, &parts.iter().filter_map(Member::vip).collect::<Vec<_>>());
             }
-            Member::Service(known) => {
-                let port = free_port(known, &ports);
-                ports.push(port);
-                service(&mut out, known, port);
-            }
+            Member::Service(known) => service(&mut out, known),
             Member::Volume(known) => volume(&mut out, known),
         }
     }
@@ -149,16 +145,6 @@ fn split_brain(draft: &Draft) -> (&'static str, &'static str) {
     } else {
         ("ping", "")
     }
-}
-
-/// A database keeps its port. Other services get 80, 8080 and the following ports.
-fn free_port(service: &Service, taken: &[u16]) -> u16 {
-    let own = database(service.recipe)
-        .map(|usual| service.port.filter(|port| *port > 0).unwrap_or(usual.port));
-    let mut ports = [own.or(service.port.filter(|_| service.is_carried)).unwrap_or(80)]
-        .into_iter()
-        .chain(8080..=u16::MAX);
-    ports.find(|port| !taken.contains(port)).unwrap_or(u16::MAX)
 }
 
 fn fences(out: &mut String, draft: &Draft, node: &Machine, taken: &mut BTreeSet<IpAddr>) {
@@ -199,6 +185,7 @@ fn volume(out: &mut String, volume: &Volume) {
          partition = \"{name}\"   # REPLACE: the GPT name of a new, empty partition; the data was on {old}\n\
          mount = \"{mount}\"\nfile_system = \"{file_system}\"\n",
     );
+    lines(out, &volume.timeouts);
     if volume.shared {
         out.push_str(
             "shared = true   # REPLACE: guessed, because the old device was not on DRBD\n",
@@ -211,7 +198,7 @@ fn machine(out: &mut String, draft: &Draft, network: &Network, index: usize, nod
     let remark = remark.map_or_else(String::new, |remark| format!("   # {remark}"));
     let _ = writeln!(out, "\n[[node]]\nname = \"{}\"{remark}", node.name);
     network::text::ports(out, network, index, &node.name);
-    if draft.nodes.len() == 2 && !draft.serial.is_empty() {
+    if !draft.serial.is_empty() {
         // ttyS0 is reserved for the console.
         let serial: Vec<&str> = draft.serial.keys().map(String::as_str).collect();
         let serial = serial.join(", ");
@@ -228,7 +215,8 @@ fn lines(out: &mut String, words: &Words) {
     }
 }
 
-fn service(out: &mut String, service: &Service, port: u16) {
+fn service(out: &mut String, service: &Service) {
+    let port = service.port.unwrap_or_default();
     let was = service.was.chars().filter(|c| !c.is_control());
     let was: String = was.take(60).collect();
     let (place, name, recipe) = (&service.place, &service.name, service.recipe);
@@ -259,9 +247,6 @@ fn service(out: &mut String, service: &Service, port: u16) {
     if let Some(variable) = database(recipe).map(|database| database.password) {
         let mark = "REPLACE: the first start needs a password for the database's administrator";
         let _ = writeln!(out, "# {mark}\n# environment = {{ {variable} = \"...\" }}");
-    }
-    if let Some(old) = service.port.filter(|old| *old != port) {
-        let _ = writeln!(out, "# The old port was {old}.");
     }
     lines(out, &service.words);
     if !service.probe.is_empty() {
@@ -320,11 +305,12 @@ fn group(out: &mut String, draft: &Draft, group: &Group) {
     }
 }
 
-/// The longest start or stop timeout of the group's services.
+/// The longest start or stop timeout of the group's members.
 fn longest_action(group: &Group) -> Option<Time> {
     let words = group.members.iter().flat_map(|member| match member {
         Member::Service(service) => &service.words[..],
-        _ => &[],
+        Member::Volume(volume) => &volume.timeouts,
+        Member::Vip(_) => &[],
     });
     let timeouts = words.filter(|(key, _)| key.ends_with("_timeout"));
     timeouts.filter_map(|(_, value)| Time::read(value.split('"').nth(1)?)).max()

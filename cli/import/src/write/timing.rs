@@ -2,7 +2,8 @@
 
 use kodo_engine::limits::BEATS_PER_DEADTIME;
 
-use crate::model::draft::{Timing, Words};
+use super::refused::first_file;
+use crate::model::draft::{Draft, Timing, Words, quoted};
 use crate::model::time::Time;
 
 pub(super) const DEADTIME_MAX: Time = Time(600_000);
@@ -23,21 +24,35 @@ pub(super) fn keepalive(timing: &Timing) -> Time {
     }
 }
 
-pub(super) fn keys(timing: &Timing) -> Words {
+/// Each key with its old time and its new one.
+fn times(timing: &Timing) -> [(&'static str, Option<Time>, Option<Time>); 4] {
     let deadtime = timing.deadtime.min(DEADTIME_MAX);
     let keepalive = keepalive(timing);
     let warntime = timing.warntime.filter(|time| (keepalive < *time) && *time < deadtime);
-    let initdead = timing.initdead.filter(|time| *time >= deadtime);
-    let keys = [
-        ("keepalive", Some(keepalive)),
-        ("warntime", warntime),
-        ("deadtime", Some(deadtime)),
-        ("initdead", initdead),
-    ];
-    let text = |(key, time): (_, Option<Time>)| Some((key, format!("\"{}\"", time?)));
-    keys.into_iter().filter_map(text).collect()
+    [
+        ("keepalive", Some(timing.keepalive), Some(keepalive)),
+        ("warntime", timing.warntime, warntime),
+        ("deadtime", Some(deadtime), Some(deadtime)),
+        ("initdead", timing.initdead, timing.initdead.filter(|time| *time >= deadtime)),
+    ]
 }
 
+pub(super) fn keys(timing: &Timing) -> Words {
+    times(timing).into_iter().filter_map(|(key, _, time)| Some((key, quoted(time?)))).collect()
+}
+
+/// Reports the old times that do not fit the deadtime.
+pub(super) fn report_changes(draft: &mut Draft) {
+    let Some(timing) = draft.timing.clone() else { return };
+    let place = timing.place.clone().unwrap_or_else(|| first_file(draft));
+    for (key, old, new) in times(&timing) {
+        if let Some(old) = old.filter(|old| Some(*old) != new) {
+            let new = new.map_or("the default".to_owned(), |new| new.to_string());
+            let why = format!("it does not fit the deadtime of {}: {new} applies", timing.deadtime);
+            draft.note(&place, &format!("{key} {old}"), &why);
+        }
+    }
+}
 #[cfg(test)]
 mod tests {
     use super::{Time, Timing, keys};

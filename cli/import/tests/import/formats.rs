@@ -98,7 +98,7 @@ fn files_that_are_not_read_name_the_command_that_gives_the_right_one() {
         ("Node List:\n  * Online: [ a b ]\n", "status", "cibadmin -Q"),
         ("", "has no settings", "in use"),
     ] {
-        for name in ["notes", "x/cib.txt", "keepalived.conf"] {
+        for name in ["notes", "cib.txt", "keepalived.conf"] {
             let fault = fault_of(&[(name, text)]);
             has(&fault, &[what, next, &format!("{name}:")]);
         }
@@ -124,10 +124,7 @@ fn two_descriptions_of_the_resources_must_agree() {
     let one = "<cib epoch=\"1\"><resources/><nodes><node uname=\"a\"/><node uname=\"b\"/></nodes><status/></cib>";
     let later =
         one.replace("epoch=\"1\"", "epoch=\"2\"").replace("<status/>", "<status><x/></status>");
-    assert_eq!(
-        text_of(&[("a/cib.xml", one), ("b/cib.xml", &later)]),
-        text_of(&[("a/cib.xml", one)])
-    );
+    assert_eq!(text_of(&[("a.xml", one), ("b.xml", &later)]), text_of(&[("a.xml", one)]));
     let other = one.replace("uname=\"b\"", "uname=\"c\"");
     let fault = fault_of(&[("a/cib.xml", one), ("b/cib.xml", &other)]);
     has(&fault, &["b/cib.xml:1: ", "a/cib.xml differs", "the newer one"]);

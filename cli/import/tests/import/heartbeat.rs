@@ -198,8 +198,8 @@ fn only_its_agents_take_ipv6_addresses() {
 #[test]
 fn one_file_of_two_says_which_is_missing() {
     has(
-        &notes_of(&[("x/ha.cf", "node ash fir\n")])[0],
-        &["x/ha.cf:1: haresources: this file was not given"],
+        &notes_of(&[("ha.cf", "node ash fir\n")])[0],
+        &["ha.cf:1: haresources: this file was not given"],
     );
     has(
         &notes_of(&[("haresources", "ash 10.1.0.9/24\n")])[0],

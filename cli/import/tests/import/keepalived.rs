@@ -133,7 +133,7 @@ fn included_files_are_read_where_they_stand() {
         ("etc/vips", "10.2.0.50/24\n"),
     ];
     let text = text_of(&files);
-    has(&text, &["[[vip]]   # etc/vips:1", "10.2.0.50/24", "prefer = [\"node1\", \"node2\"]"]);
+    has(&text, &["[[vip]]   # vips:1", "10.2.0.50/24", "prefer = [\"node1\", \"node2\"]"]);
     let notes = notes_of(&[("keepalived.conf", &format!("{conf}{}", instance("")))]);
     has(
         &notes[0],
@@ -215,7 +215,7 @@ fn each_line_of_a_block_that_has_no_place_is_named() {
         &notes_of(&[("keepalived.conf", &conf)]).join("\n"),
         &[
             "keepalived.conf:1: virtual_server fwmark 7: lb_algo rr; real_server 10.0.0.8 80 { weight 7; }",
-            "keepalived.conf:10: track_script: chk_it",
+            "keepalived.conf:11: the check chk_it: its `vrrp_script`",
         ],
     );
 }

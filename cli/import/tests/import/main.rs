@@ -2,6 +2,7 @@
 
 mod balancers;
 mod defaults;
+mod failover;
 mod fences;
 mod firewalls;
 mod formats;
@@ -19,6 +20,7 @@ mod samples;
 mod scripts;
 mod sites;
 mod storage;
+mod values;
 
 use kodo_config::{Cluster, FileKind};
 use kodo_import::{Imported, Known, Source, import};
@@ -39,9 +41,18 @@ fn passwords(secret: FileKind, name: &str) -> Result<String, String> {
     (secret == FileKind::Password).then(|| "secret".to_owned()).ok_or(format!("{name} is not read"))
 }
 
-/// The result of an import, and the cluster that the checker reads from it.
+/// The result of an import, and the cluster that the checker reads from it. Absolute paths must give
+/// the same.
 fn made(files: &[Source], known: &Known) -> Result<(Imported, Cluster), String> {
-    let made = import(files, known).map_err(|fault| fault.to_string())?;
+    let made = import(files, known).map_err(|fault| fault.to_string());
+    let elsewhere = |file: &Source| Source {
+        path: format!("/home/ha.cf/init.d/old/{}", file.path),
+        bytes: file.bytes.clone(),
+    };
+    let other = import(&files.iter().map(elsewhere).collect::<Vec<_>>(), known);
+    let other = other.map(|made| made.text).map_err(|fault| fault.to_string());
+    assert_eq!(other, made.clone().map(|made| made.text), "the paths make a difference");
+    let made = made?;
     match Cluster::parse("cluster.toml", &made.text, &passwords) {
         Ok(cluster) => Ok((made, cluster)),
         Err(items) => panic!("the checker refuses it: {items:#?}\n{}", made.text),

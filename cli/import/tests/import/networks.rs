@@ -156,7 +156,11 @@ fn vlans_share_their_bond() {
     assert_eq!(words_of(&files).matches(bond).count(), 2);
     let notes = notes_of(&files);
     has(&notes[0], &["fe80::32:1: a VIP cannot be a link-local"]);
-    assert_eq!(notes.iter().filter(|note| note.contains("203.0.113.34")).count(), 1, "{notes:?}");
+    assert_eq!(
+        notes.iter().filter(|note| note.contains("this part of the line")).count(),
+        1,
+        "{notes:?}"
+    );
 }
 
 #[test]

@@ -289,9 +289,8 @@ fn rules_about_several_resources_are_named_as_such() {
         let text = format!(
             "node a\nnode b\nprimitive ip IPaddr2 params ip=10.0.0.9\nprimitive web nginx op monitor interval=5s\nlocation l {resources} 100: a\n"
         );
-        // Rules that no longer apply come before settings that are not needed.
         has(
-            &notes_of(&[("crm.txt", &text)])[1],
+            &notes_of(&[("crm.txt", &text)])[2],
             &["crm.txt:5: rsc_location l: resource sets and patterns are not supported"],
         );
     }

@@ -84,7 +84,12 @@ fn a_file_that_adds_nothing_is_named_first() {
         ("idle", "global_defs {\n router_id a\n}\n"),
         ("idle", "flush ruleset\n"),
     ] {
-        has(&super::notes_of(&[PAIR[0], PAIR[1], file])[0], &["idle:1: "]);
+        let notes = super::notes_of(&[PAIR[0], PAIR[1], file]);
+        // keepalived's file counts as a third machine, and failover is reported first.
+        let first = notes.iter().find(|note| {
+            !note.starts_with("haresources:1: the group") && !note.contains("3 nodes")
+        });
+        has(first.expect("a note"), &["idle:1: "]);
     }
 }
 

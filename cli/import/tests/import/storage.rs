@@ -116,7 +116,8 @@ fn a_pacemaker_database_keeps_its_volume_timeouts_and_preference() {
             "group = \"shop\"\nnode = \"fir\"\nscore = 50",
         ],
     );
-    lacks(&text_of(&files), &["on-primary", "promote-first", "not-on-", "(DRBD)"]);
+    lacks(&text_of(&files), &["on-primary", "promote-first", "(DRBD)"]);
+    has(&notes_of(&files).join("\n"), &["rsc_location not-on-ash: not needed"]);
     // A recovery may take longer than failures are remembered by default.
     has(&words_of(&[("crm.txt", &CRM.replace("200s", "1h"))]), &["failure_timeout = \"180min\""]);
 }
@@ -212,4 +213,43 @@ fn a_deadtime_too_long_for_a_volume_is_shortened_and_not_dropped() {
     let deadtime = cluster_of(&files).timing.deadtime.as_secs();
     assert!((5..60).contains(&deadtime), "{deadtime}");
     has(&notes_of(&files).join("\n"), &[&format!("the deadtime is {deadtime}s instead")]);
+}
+
+/// The cluster file of a pair with a volume whose primitive ends with `ops`.
+fn with_volume(ops: &str, more: &str) -> String {
+    let crm = format!(
+        "node 1: ash\nnode 2: fir\nprimitive blocks ocf:linbit:drbd params drbd_resource=r0\nms both blocks\n\
+         primitive disk Filesystem params device=/dev/drbd0 directory=/srv fstype=ext4 {ops}\n\
+         primitive door IPaddr2 params ip=10.7.0.9\ngroup site disk door\n\
+         colocation on inf: site both:Master\n{more}\n"
+    );
+    text_of(&[("crm.txt", &crm)])
+}
+
+#[test]
+fn a_volume_keeps_its_timeouts_within_its_limits() {
+    let keys = "start_timeout = \"12min\"\nstop_timeout = \"60s\"";
+    has(&with_volume("op start timeout=720 op stop timeout=1min", ""), &[keys, "failure_timeout"]);
+    has(
+        &with_volume("", "op_defaults timeout=720s"),
+        &[keys, "disk: the timeout of 12min", "`stop_timeout` is at most 60s"],
+    );
+    has(&with_volume("op start timeout=30s", ""), &["disk: the timeout of 30s", "it stays 60s"]);
+    lacks(&with_volume("", ""), &["start_timeout", "stop_timeout"]);
+}
+
+#[test]
+fn links_into_a_volume_lead_to_persistent() {
+    for (resource, key) in [
+        ("symlink params link=/var/mail target=/srv/mail", "\"/var/mail\" ="),
+        (
+            "Filesystem params device=/srv/mail directory=/var/mail fstype=none options=bind",
+            "\"/var/mail\" =",
+        ),
+        ("ocf:tummy:drbdlinks", "in `persistent`"),
+    ] {
+        let text = with_volume("", &format!("primitive mail {resource}")).replace("\n# ", " ");
+        let text = text.split_whitespace().collect::<Vec<_>>().join(" ");
+        has(&text, &["persistent", key]);
+    }
 }

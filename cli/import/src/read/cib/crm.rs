@@ -4,6 +4,7 @@ use super::element::{self, Element};
 use crate::model::agents::is_in;
 use crate::model::draft::{Fault, Place, shorten};
 use crate::read::text::{numbered, statements};
+use crate::read::value::Value;
 
 #[derive(Clone, Debug)]
 struct Word {
@@ -108,7 +109,8 @@ pub(super) fn parse(file: &str, text: &str) -> Result<Element, Fault> {
             "node" => node(first, rest),
             "property" | "rsc_defaults" | "op_defaults" => {
                 let mut set = Element::new("meta_attributes", &first.place);
-                set.children.extend(rest.iter().filter_map(nvpair));
+                let values = rest.iter().filter(|word| !word.text.ends_with(':'));
+                set.children.extend(values.filter_map(nvpair));
                 set
             }
             "primitive" | "rsc_template" => primitive(first, rest),
@@ -182,19 +184,22 @@ fn named(name: &str, first: &Word, rest: &[Word]) -> Element {
     Element::new(name, &first.place).with("id", id.trim_end_matches(':'))
 }
 
+/// `NAME=VALUE`. Another word, such as one of a rule, gets a name that no reader takes.
 fn nvpair(word: &Word) -> Option<Element> {
-    let (name, value) = word.pair().filter(|(name, _)| *name != "id")?;
-    let pair = Element::new("nvpair", &word.place);
-    Some(pair.with("name", name).with("value", value))
+    // It is not shown, because it may be a part of a password.
+    let (name, value) = word.pair().unwrap_or(("a word without NAME", ""));
+    let pair = Element::new("nvpair", &word.place).with("name", name).with("value", value);
+    (!is_in("id description", name)).then_some(pair)
 }
 
 /// `node 1: oak:normal attributes standby=off`
 fn node(first: &Word, rest: &[Word]) -> Element {
     let is_name = |word: &&Word| word.pair().is_none() && !word.text.ends_with(':');
-    let name = rest.iter().find(is_name).map_or("", |word| &word.text);
+    let mut rest = rest.iter();
+    let name = rest.find(is_name).map_or("", |word| &word.text);
     let (name, kind) = name.split_once(':').unwrap_or((name, "normal"));
     let node = Element::new("node", &first.place);
-    options(node.with("uname", name).with("type", kind), rest)
+    options(node.with("uname", name).with("type", kind), rest.as_slice())
 }
 
 /// `primitive ID CLASS:PROVIDER:TYPE` or `primitive ID @TEMPLATE`, with its options.
@@ -258,14 +263,13 @@ fn options(mut element: Element, words: &[Word]) -> Element {
             continue;
         }
         match word.pair() {
-            None | Some(("id" | "id-ref" | "description", _)) => {}
-            Some((name, value)) if set == "operations" => {
+            Some((name, value)) if set == "operations" && name != "id-ref" => {
                 let list = element.children.last_mut();
                 if let Some(op) = list.and_then(|list| list.children.last_mut()) {
-                    op.attributes.insert(name.to_owned(), value.to_owned());
+                    op.attributes.insert(name.to_owned(), Value::new(value));
                 }
             }
-            Some(_) => {
+            _ => {
                 let mut list = Element::new(set, &word.place);
                 list.children.extend(nvpair(word));
                 element.children.push(list);
@@ -313,10 +317,10 @@ fn location(first: &Word, rest: &[Word]) -> Element {
     }
     (element, rest) = leading(element, rest);
     if !rest.iter().any(|word| word.text == "rule") {
-        let (score, node) = scored(rest);
-        let node = node.first().map_or("", |word| &word.text);
+        let (score, words) = scored(rest);
+        let node = words.first().map_or("", |word| &word.text);
         let node = score.as_ref().map(|_| node);
-        return element.with("node", node).with("score", score.as_deref());
+        return with_pairs(element, &words).with("node", node).with("score", score.as_deref());
     }
     let rules = rest.split(|word| word.text == "rule").skip(1);
     element.children.extend(rules.map(|words| rule(words, &first.place)));
@@ -336,7 +340,9 @@ fn leading(mut element: Element, mut words: &[Word]) -> (Element, &[Word]) {
 fn rule(words: &[Word], place: &Place) -> Element {
     let place = words.first().map_or(place, |word| &word.place);
     let (rule, words) = leading(Element::new("rule", place), words);
-    let (score, words) = scored(words);
+    let (score, mut words) = scored(words);
+    let rule = with_pairs(rule, &words);
+    words.retain(|word| word.pair().is_none());
     let mut rule = rule.with("score", score.as_deref());
     let is_join = |word: &Word| matches!(word.text.as_str(), "and" | "or");
     let mut joins = words.iter().filter(|word| is_join(word));
@@ -391,7 +397,7 @@ fn colocation(first: &Word, rest: &[Word]) -> Element {
     let (score, words) = scored(rest.get(1..).unwrap_or(&[]));
     let element = named("rsc_colocation", first, rest).with("score", score.as_deref());
     let names = [["rsc", "rsc-role"], ["with-rsc", "with-rsc-role"]];
-    with_both(element, &words, names)
+    with_pairs(with_both(element, &words, names), &words)
 }
 
 /// `order ID KIND: FIRST[:ACTION] THEN[:ACTION] symmetrical=false`
@@ -405,7 +411,11 @@ fn order(first: &Word, rest: &[Word]) -> Element {
         _ => element.with("score", kind.as_deref()),
     };
     let names = [["first", "first-action"], ["then", "then-action"]];
-    let element = with_both(element, &words, names);
+    with_pairs(with_both(element, &words, names), &words)
+}
+
+/// Adds each `NAME=VALUE` among the words to the element.
+fn with_pairs(element: Element, words: &[Word]) -> Element {
     let pairs = words.iter().filter_map(Word::pair);
     pairs.fold(element, |element, (name, value)| element.with(name, value))
 }

@@ -1,23 +1,28 @@
 //! Primitives that are not services: file systems, DRBD and fence devices.
 
-use std::collections::BTreeMap;
-
-use super::Reader;
 use super::element::Element;
+use super::{Reader, Settings, settings};
 use crate::model::draft::Member;
-use crate::model::storage::{Mirror, Mount};
+use crate::model::storage::{Mirror, Mount, Volume, lose_link};
 use crate::read::fence;
 
 impl<'a> Reader<'a> {
-    fn parameters(&self, node: &'a Element) -> BTreeMap<&'a str, &'a str> {
-        let pairs = self.pairs(node, &["instance_attributes"]).into_iter();
-        pairs.filter_map(|pair| Some((pair.attribute("name")?, pair.attribute("value")?))).collect()
+    /// The parameters of a primitive. Their names have dashes in place of underscores.
+    pub(super) fn parameters(&self, node: &'a Element) -> Settings<'a> {
+        settings(self.pairs(node, &["instance_attributes"]))
     }
 
-    /// A parameter of an OCF agent, or of the Heartbeat script that numbers its parameters.
+    /// Takes a parameter of an OCF agent, or of the Heartbeat script that numbers its parameters.
     fn parameter(&self, node: &'a Element, name: &str, number: &str) -> Option<&'a str> {
         let parameters = self.parameters(node);
-        parameters.get(name).or(parameters.get(number)).copied()
+        Some(parameters.get(name).or(parameters.get(number))?.take())
+    }
+
+    pub(super) fn link(&mut self, node: &'a Element) {
+        let path = self.parameter(node, "link", "1").unwrap_or("");
+        let target = self.parameter(node, "target", "2").unwrap_or("");
+        lose_link(self.draft, &node.place, path, target);
+        node.take_all();
     }
 
     pub(super) fn file_system(
@@ -33,19 +38,25 @@ impl<'a> Reader<'a> {
             kind: get("fstype", "3"),
             options: get("options", "4"),
         };
-        if cloned {
+        let volume = if cloned {
             let why =
                 "a volume is mounted on one node at a time: cluster file systems are not supported";
             self.draft.lost(&node.place, &mount.title(), why);
+            None
+        } else {
+            mount.volume(self.draft, id, &node.place)
+        };
+        let Some(volume) = volume else {
+            node.take_all();
             return None;
-        }
-        mount.volume(self.draft, id, &node.place).map(Member::Volume)
+        };
+        Some(Member::Volume(Volume { timeouts: self.volume_timeouts(node, id), ..volume }))
     }
 
     pub(super) fn mirror(&mut self, node: &'a Element) {
         let mirror = Mirror {
             id: node.attribute("id").unwrap_or("unnamed").to_owned(),
-            resource: self.parameter(node, "drbd_resource", "1").map(str::to_owned),
+            resource: self.parameter(node, "drbd-resource", "1").map(str::to_owned),
             group: None,
             place: node.place.clone(),
         };
@@ -56,7 +67,11 @@ impl<'a> Reader<'a> {
         let agent = node.attribute("type").unwrap_or("");
         let parameters = self.parameters(node);
         let what = format!("{id} (stonith:{agent})");
-        fence::device(self.draft, &what, agent, &parameters, &node.place);
+        let parameter = |name: &str| Some(parameters.get(&name.replace('_', "-"))?.take());
+        if let Err(why) = fence::device(self.draft, &what, agent, &parameter, &node.place) {
+            self.draft.lost(&node.place, &what, why);
+            node.take_all();
+        }
         self.fences.insert(id.to_owned());
     }
 }

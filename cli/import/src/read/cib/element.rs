@@ -6,6 +6,7 @@ use std::collections::BTreeMap;
 use roxmltree::{Document, Node, ParsingOptions};
 
 use crate::model::draft::{Fault, Place};
+use crate::read::value::Value;
 
 /// Limit of elements: more than any cluster has.
 const ELEMENTS_MAX: u32 = 1 << 18;
@@ -17,7 +18,7 @@ const DEPTH_MAX: usize = 64;
 pub(super) struct Element {
     pub(super) name: String,
     pub(super) place: Place,
-    pub(super) attributes: BTreeMap<String, String>,
+    pub(super) attributes: BTreeMap<String, Value>,
     pub(super) children: Vec<Element>,
 }
 
@@ -28,7 +29,7 @@ impl Element {
 
     /// The same element with another attribute, if there is a value.
     pub(super) fn with<'v>(mut self, name: &str, value: impl Into<Option<&'v str>>) -> Self {
-        let value = value.into().map(|value| (name.to_owned(), value.to_owned()));
+        let value = value.into().map(|value| (name.to_owned(), Value::new(value)));
         self.attributes.extend(value);
         self
     }
@@ -37,8 +38,33 @@ impl Element {
         self.name == name
     }
 
+    /// An attribute that is not taken.
+    pub(super) fn peek(&self, name: &str) -> Option<&str> {
+        self.attributes.get(name).map(Value::peek)
+    }
+
+    /// Takes an attribute.
     pub(super) fn attribute(&self, name: &str) -> Option<&str> {
-        self.attributes.get(name).map(String::as_str)
+        self.attributes.get(name).map(Value::take)
+    }
+
+    /// Takes an attribute only if `parse` accepts it.
+    pub(super) fn parsed<'a, T>(
+        &'a self,
+        name: &str,
+        parse: impl FnOnce(&'a str) -> Option<T>,
+    ) -> Option<T> {
+        self.attributes.get(name)?.parsed(parse)
+    }
+
+    /// Takes an attribute only if it is one of these words.
+    pub(super) fn has(&self, name: &str, words: &[&str]) -> bool {
+        self.attributes.get(name).is_some_and(|value| value.take_if(|word| words.contains(&word)))
+    }
+
+    /// Takes all attributes, also of the elements below.
+    pub(super) fn take_all(&self) {
+        self.walk(&mut |part| part.attributes.values().for_each(|value| _ = value.take()));
     }
 
     /// The first of these attributes that is present.

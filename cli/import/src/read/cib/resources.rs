@@ -1,35 +1,22 @@
 //! Resources: single primitives, groups, clones and promotable clones.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::RangeInclusive;
 
 use super::element::Element;
-use super::{Reader, SCORE_MAX, pair, score, yes};
+use super::{Reader, SCORE_MAX, Settings, overlay, score, settings};
 use crate::model::agents::{is_in, is_secret, is_word, no_place, recipe, setting};
 use crate::model::balancer;
 use crate::model::draft::{Failback, Group, Member, Service, Words, quoted};
-use crate::model::network::{Interface, Vip};
-use crate::model::reasons::reason;
+use crate::model::network::{self, Interface, Vip, is_vip};
+
 use crate::model::storage::{is_drbd, is_file_system};
 use crate::model::time::Time;
+use crate::read::hacf::yes;
 
 /// Meta attributes of a primitive, wherever the file has them.
 const META: &str = "target-role is-managed maintenance priority migration-threshold failure-timeout \
                     resource-stickiness resource-failure-stickiness multiple-active allow-migrate";
-/// Meta attributes that are read elsewhere.
-const READ: &str =
-    "resource-stickiness target-role promotable clone-max master-max master-node-max";
-/// Meta attributes of clones, each with the only value that is supported, and the reason.
-const CLONED: [(&str, &str, &str); 7] = [
-    ("clone-node-max", "1", "a node runs at most one instance"),
-    ("globally-unique", "false", "instances are not numbered"),
-    ("notify", "false", "instances are not notified about each other"),
-    ("ordered", "false", "instances do not wait for each other"),
-    ("interleave", "", INTERLEAVE),
-    ("promoted-max", "1", "exactly one instance is promoted"),
-    ("promoted-node-max", "1", "exactly one instance is promoted"),
-];
-const INTERLEAVE: &str =
-    "one running instance of a clone is enough for the groups that depend on it";
 /// Why a promotable resource must be carried over by hand.
 const ROLES: &str = "\"ocf-stateful\" is the only recipe that is imported as a promotable clone: copy it for \
      this agent, then write a service with `promotable`, a group with `clones` and a group \
@@ -45,7 +32,7 @@ impl<'a> Reader<'a> {
             }
             "clone" | "master" | "master_slave" => self.cloned(node, id),
             // Templates have already been copied into their primitives.
-            "template" => {}
+            "template" => node.take_all(),
             "bundle" => {
                 let why = "bundles are not imported: run the container as a service with `oci`";
                 self.lost(node, why);
@@ -61,14 +48,15 @@ impl<'a> Reader<'a> {
             what = format!("{what} ({agent})");
         }
         self.draft.lost(&node.place, &what, why);
+        node.take_all();
     }
 
     /// Whether an operator has switched a resource off. Without a setting of its own,
     /// `rsc_defaults` applies.
     fn stopped(&self, node: &'a Element) -> bool {
         let own = self.meta(node).remove("target-role");
-        let role = own.as_ref().or(self.defaults.get("target-role"));
-        role.is_some_and(|role| role.eq_ignore_ascii_case("stopped"))
+        let role = own.or(self.defaults.get("target-role").copied());
+        role.is_some_and(|role| role.take_if(|role| role.eq_ignore_ascii_case("stopped")))
     }
 
     fn switched_off(&mut self, node: &Element) {
@@ -82,8 +70,13 @@ impl<'a> Reader<'a> {
             return self.lost(node, "the clone is empty");
         };
         if self.stopped(inner) {
+            node.take_all();
             return self.switched_off(inner);
         }
+        let words = self.meta(node);
+        words.get("ordered").map(|word| word.take_if(|word| yes(word) == Some(false)));
+        let is_marked = words.get("promotable").and_then(|word| word.parsed(yes)) == Some(true);
+        let promotable = !node.is("clone") || is_marked;
         if is_drbd(&agent_of(inner)) {
             return self.mirror(inner);
         }
@@ -91,29 +84,21 @@ impl<'a> Reader<'a> {
             self.fences.insert(id.to_owned());
             return self.fence(inner, inner.attribute("id").unwrap_or(id));
         }
-        let words = self.meta(node);
-        let promotable = !node.is("clone") || words.get("promotable").is_some_and(|word| yes(word));
+
         if promotable && recipe(&agent_of(inner)) != Some("ocf-stateful") {
             let why = match inner.is("group") {
                 true => "only a single service can be promotable, not a group: write it by hand",
                 false => ROLES,
             };
             let what = format!("{id} ({})", agent_of(inner));
+            node.take_all();
             return self.draft.lost(&node.place, &what, why);
         }
-        for (name, usual, why) in CLONED {
-            let old = name.replace("promoted", "master");
-            if let Some(value) = words.get(name).or(words.get(&old))
-                && value != usual
-                && (usual != "false" || yes(value))
-            {
-                let what = format!("{id}: {}", setting(name, value));
-                self.draft.note(&node.place, &what, why);
-            }
-        }
-        let most = words.get("clone-max").and_then(|n| n.parse::<usize>().ok());
+        let most = words
+            .get("clone-max")
+            .and_then(|n| n.parsed(|n| n.parse::<usize>().ok().filter(|n| *n > 0)));
         let count = match most {
-            Some(n) if n > 0 && n < self.draft.nodes.len() => n.to_string(),
+            Some(n) if n < self.draft.nodes.len() => n.to_string(),
             _ => "\"all\"".to_owned(),
         };
         let Some(clone) = self.group(inner, node, id, Some(count)) else {
@@ -126,7 +111,7 @@ impl<'a> Reader<'a> {
         if let Some(Member::Service(service)) = home.and_then(|home| home.members.first_mut()) {
             service.words.insert(0, ("promotable", "true".to_owned()));
         }
-        let role = words.get("target-role").map(|role| role.to_lowercase());
+        let role = words.get("target-role").map(|role| role.take().to_lowercase());
         if let Some(role @ ("slave" | "unpromoted")) = role.as_deref() {
             let what = format!("{id}: target-role={role}");
             let why = "no instance was promoted, so no promoting group is written";
@@ -179,16 +164,19 @@ impl<'a> Reader<'a> {
         for primitive in &primitives {
             members.extend(self.primitive(primitive, clones.is_some(), &mut words));
             if !std::ptr::eq(*primitive, node) {
-                for name in self.meta(primitive).keys() {
-                    if !["resource-stickiness", "target-role"].contains(&name.as_str()) {
-                        let why = format!("{name} is a setting of the whole group in kodo");
-                        self.note(primitive, &why);
+                for (name, value) in self.meta(primitive) {
+                    if is_in("migration-threshold failure-timeout priority", &name)
+                        && !value.is_used()
+                    {
+                        let id = primitive.peek("id").unwrap_or("");
+                        let what = format!("{id}: {}", setting(&name, value.take()));
+                        self.draft.dropped(&primitive.place, &what, "set it for the whole group");
                     }
                 }
             }
         }
         if members.is_empty() {
-            // Each of them was reported.
+            // Each of them was reported, or is a DRBD resource or a fence device.
             return None;
         }
         // A clone has an id of its own.
@@ -213,23 +201,18 @@ impl<'a> Reader<'a> {
     }
 
     /// The meta attributes of a resource.
-    fn meta(&self, node: &'a Element) -> BTreeMap<String, String> {
-        let own = self.pairs(node, &["meta_attributes"]);
+    fn meta(&self, node: &'a Element) -> Settings<'a> {
         // Heartbeat 2 wrote them among the agent's parameters.
-        let old = self.pairs(node, &["instance_attributes"]);
-        let old = old.into_iter().filter_map(pair);
-        let primitive = node.is("primitive");
-        let old = old.filter(|(name, _)| !primitive || is_in(META, name));
-        old.chain(own.into_iter().filter_map(pair)).collect()
+        let mut all = self.parameters(node);
+        all.retain(|name, _| !node.is("primitive") || is_in(META, name));
+        overlay(&mut all, settings(self.pairs(node, &["meta_attributes"])));
+        all
     }
 
     /// The stickiness of a group: the sum over its members.
-    fn stickiness(&self, common: &BTreeMap<String, String>, members: &[&'a Element]) -> i64 {
-        let own = members.iter().map(|member| {
-            let own = self.meta(member).remove("resource-stickiness");
-            let word = own.as_ref().or(common.get("resource-stickiness"));
-            word.and_then(|word| score(word)).unwrap_or(0)
-        });
+    fn stickiness(&self, common: &Settings<'a>, members: &[&'a Element]) -> i64 {
+        let of = |words: &Settings<'a>| words.get("resource-stickiness")?.parsed(score);
+        let own = members.iter().map(|member| of(&self.meta(member)).or(of(common)).unwrap_or(0));
         own.fold(0, i64::saturating_add)
     }
 
@@ -238,7 +221,7 @@ impl<'a> Reader<'a> {
     fn words(&mut self, nodes: &[&'a Element], members: &[&'a Element], group: &mut Group) {
         let mut words = self.defaults.clone();
         for node in nodes {
-            words.extend(self.meta(node));
+            overlay(&mut words, self.meta(node));
         }
         // Instances of a clone never move.
         if group.clones.is_none() {
@@ -258,29 +241,17 @@ impl<'a> Reader<'a> {
             // Without fencing, nothing could end a resource that failed to stop.
             group.say("on_stop_failure", quoted("block"));
         }
-        for (name, value) in &words {
-            match name.as_str() {
-                "migration-threshold" if let Some(n @ 1..=255) = score(value) => {
-                    group.say("migration_threshold", n.to_string());
-                }
-                "failure-timeout" if let Some(time) = Time::read(value) => {
-                    group.say("failure_timeout", quoted(time));
-                }
-                "priority" if value.parse() == Ok(0_i16) => {}
-                "priority" if let Ok(n) = value.parse::<i16>() => {
-                    group.say("priority", n.to_string());
-                }
-                "is-managed" if yes(value) => {}
-                "maintenance" | "allow-migrate" if !yes(value) => {}
-                known if is_in(READ, known) => {}
-                known if CLONED.iter().any(|(name, _, _)| *name == known) => {}
-                other => {
-                    let why = reason("meta_attributes", other)
-                        .unwrap_or("this meta attribute has no equivalent");
-                    let what = format!("{}: {}", group.name, setting(name, value));
-                    self.draft.note(&group.place, &what, why);
-                }
-            }
+        if let Some(time) = words.get("failure-timeout").and_then(|word| word.parsed(Time::read)) {
+            group.say("failure_timeout", quoted(time));
+        }
+        let number = |name: &str, range: RangeInclusive<i64>| {
+            words.get(name)?.parsed(|word| score(word).filter(|n| range.contains(n) && *n != 0))
+        };
+        if let Some(threshold) = number("migration-threshold", 1..=255) {
+            group.say("migration_threshold", threshold.to_string());
+        }
+        if let Some(priority) = number("priority", i16::MIN.into()..=i16::MAX.into()) {
+            group.say("priority", priority.to_string());
         }
     }
 
@@ -294,7 +265,8 @@ impl<'a> Reader<'a> {
             self.lost(node, &why);
             return None;
         }
-        if matches!(kind, "IPaddr" | "IPaddr2" | "IPv6addr") {
+        self.on_stop_failure(node, group);
+        if is_vip(kind) {
             return self.address(node, id, cloned);
         }
         let class = node.attribute("class").unwrap_or("");
@@ -302,7 +274,12 @@ impl<'a> Reader<'a> {
             self.fence(node, id);
             return None;
         }
+        if kind == "symlink" {
+            self.link(node);
+            return None;
+        }
         if balancer::replaces(self.draft, kind, &node.place) {
+            node.take_all();
             return None;
         }
         if is_drbd(kind) {
@@ -313,7 +290,7 @@ impl<'a> Reader<'a> {
             return self.file_system(node, id, cloned);
         }
         let is_script = matches!(class, "lsb" | "service" | "heartbeat");
-        if is_script && let Some(service) = self.script(node, id, kind, group) {
+        if is_script && let Some(service) = self.script(node, id, kind) {
             return Some(Member::Service(service));
         }
         let Some(recipe) = recipe(&agent) else {
@@ -323,18 +300,20 @@ impl<'a> Reader<'a> {
         };
         let is_agent = recipe.starts_with("ocf-");
         let mut port = None;
+        let mut names = BTreeSet::new();
         let mut parameters = BTreeMap::new();
         for set in self.pairs(node, &["instance_attributes"]) {
-            let (Some(name), Some(value)) = (set.attribute("name"), set.attribute("value")) else {
+            let (Some(name), Some(value)) = (set.peek("name"), set.attributes.get("value")) else {
                 continue;
             };
-            if pair(set).is_some_and(|(name, _)| is_in(META, &name)) {
+            if is_in(META, &name.replace('_', "-")) || !names.insert(name) {
                 continue;
             }
             if name == "port" || name == "pgport" {
-                port = value.parse().ok();
+                port = value.parsed(|port| port.parse().ok());
                 continue;
             }
+            let value = value.take();
             let word = name.chars().all(|c| c.is_ascii_alphanumeric() || c == '_')
                 && name.starts_with(|c: char| c.is_ascii_alphabetic());
             let why = if !is_agent {
@@ -355,7 +334,7 @@ impl<'a> Reader<'a> {
             let what = format!("{id}: {}", setting(name, value));
             self.draft.note(&set.place, &what, why);
         }
-        let (words, probe) = self.actions(node, recipe, group);
+        let (words, probe) = self.actions(node, recipe);
         Some(Member::Service(Service {
             is_carried: false,
             name: self.draft.fresh(id),
@@ -370,25 +349,20 @@ impl<'a> Reader<'a> {
     }
 
     /// The service for a given script. Heartbeat numbers the parameters of its own scripts.
-    fn script(
-        &mut self,
-        node: &'a Element,
-        id: &str,
-        kind: &str,
-        group: &mut Words,
-    ) -> Option<Service> {
+    fn script(&mut self, node: &'a Element, id: &str, kind: &str) -> Option<Service> {
         let pairs = self.pairs(node, &["instance_attributes"]);
         let numbered = |pair: &&'a Element| {
             let number = pair.attribute("name")?.parse::<u32>().ok()?;
-            Some((number, pair.attribute("value")?))
+            Some((number, pair.attributes.get("value")?))
         };
         let class = node.attribute("class").unwrap_or("");
         let mut parameters: Vec<_> = pairs.iter().filter_map(numbered).collect();
-        parameters.sort_unstable();
-        let parameters: Vec<&str> = parameters.into_iter().map(|(_, value)| value).collect();
+        parameters.sort_by_key(|(number, _)| *number);
+        let arguments: Vec<&str> = parameters.iter().map(|(_, value)| value.peek()).collect();
         let (scripts, draft) = (&mut self.scripts, &mut self.draft);
-        let mut service = scripts.service(draft, id, (class, kind), &parameters, &node.place)?;
-        let (words, probe) = self.actions(node, service.recipe, group);
+        let mut service = scripts.service(draft, id, (class, kind), &arguments, &node.place)?;
+        parameters.iter().for_each(|(_, value)| _ = value.take());
+        let (words, probe) = self.actions(node, service.recipe);
         service.words.extend(words);
         service.probe = probe;
         Some(service)
@@ -400,36 +374,16 @@ impl<'a> Reader<'a> {
             self.lost(node, why);
             return None;
         }
-        let mut words = BTreeMap::new();
-        for set in self.pairs(node, &["instance_attributes"]) {
-            let Some((name, value)) = pair(set) else {
-                continue;
-            };
-            let known = ["ip", "ipv6addr", "cidr-netmask", "netmask", "nic"];
-            if !known.contains(&name.as_str()) && !is_in(META, &name) {
-                let why = "not needed: a VIP has no such setting, and a move is always announced";
-                let what = format!("{id}: {}", setting(&name, &value));
-                self.draft.note(&set.place, &what, why);
-            }
-            words.insert(name, value);
-        }
+        let words = self.parameters(node);
         let written = words.get("ip").or(words.get("ipv6addr"));
-        let Some((address, prefix)) = written.and_then(|ip| crate::model::network::address(ip))
-        else {
+        let Some((address, prefix)) = written.and_then(|ip| ip.parsed(network::address)) else {
             let why = "it has no numeric `ip`: a host name would make failover depend on DNS";
             self.lost(node, why);
             return None;
         };
-        for op in self.ops(node) {
-            if op.attribute("name") == Some("monitor") {
-                let why = "not needed: a VIP is monitored through the kernel and by address conflict \
-                     detection";
-                self.note(op, why);
-            }
-        }
         let mask = words.get("cidr-netmask").or(words.get("netmask"));
-        let mask = mask.and_then(|mask| crate::model::network::prefix(address, mask));
-        let interface = words.get("nic").and_then(|nic| Interface::parse(nic));
+        let mask = mask.and_then(|mask| mask.parsed(|mask| network::prefix(address, mask)));
+        let interface = words.get("nic").and_then(|nic| nic.parsed(Interface::parse));
         let vip = Vip::new((address, mask.or(prefix)), interface, &node.place);
         Some(Member::Vip(Vip { name: id.to_owned(), ..vip }))
     }

@@ -4,7 +4,7 @@
 
 use super::element::Element;
 use super::ties::{is_tie, operands};
-use super::{ATTRIBUTES, Reader, SCORE_MAX, quoted, score, yes};
+use super::{Reader, SCORE_MAX, called, quoted, score, yes};
 use crate::model::draft::{Place, Table, Words};
 
 /// Prefixes of the ids of constraints left by `crm_resource --ban`, `--move` and their older forms,
@@ -15,6 +15,8 @@ const LEFT_OVER: [&str; 4] = ["cli-ban-", "cli-prefer-", "cli-standby-", "drbd-f
 const ALWAYS: &str =
     "built in: a node that reaches no `ping` target hands its groups to a node that does";
 
+const ATTRIBUTES: &str = "node attributes are not supported; placement considers only connectivity (carrier and \
+ `ping`) and node health (`health` of a group)";
 const NO_SCORE: &str = "it has no score, so it had no effect";
 const NO_NUMBER: &str = "its score is not a number";
 
@@ -40,7 +42,7 @@ impl<'a> Reader<'a> {
         match rule.name.as_str() {
             "rsc_location" => self.location(rule),
             "rsc_colocation" if is_tie(rule) && self.is_within_group(rule) => {}
-            "rsc_order" if self.is_within_group(rule) => {}
+            "rsc_order" if self.is_within_group(rule) => fulfil(rule),
             "rsc_colocation" => self.colocation(rule),
             "rsc_order" => self.order(rule),
             "rsc_ticket" => self.dropped(rule, "tickets for multi-site clusters are not supported"),
@@ -81,7 +83,9 @@ impl<'a> Reader<'a> {
             }
         };
         let home = homes.get(id).cloned();
-        if home.is_none() && !self.fences.contains(id) {
+        if self.fences.contains(id) {
+            self.note(rule, "not needed: any node may use the fence device of another one");
+        } else if home.is_none() {
             match self.homes.contains_key(id) {
                 true => self.note(rule, &format!("{id} is not promotable")),
                 false => self.dropped(rule, &format!("it refers to {id}, which was not imported")),
@@ -110,6 +114,8 @@ impl<'a> Reader<'a> {
             }
             return;
         }
+        // If all its rules are left out, nothing else refers to the resource.
+        rule.attribute("rsc");
         if rule.inside(&["rule"]).next().is_none() {
             self.note(rule, "it has neither a node with a score nor a rule");
         }
@@ -193,11 +199,9 @@ impl<'a> Reader<'a> {
             i64::MAX => SCORE_MAX.to_string(),
             n => {
                 if n < 0 {
-                    self.note(
-                        rule,
-                        "imported as a score: in Pacemaker a negative total bans the node, in \
-                         kodo only \"never\" does",
-                    );
+                    let why = "imported as a score: in Pacemaker a negative total bans the node, in \
+                         kodo only \"never\" does";
+                    self.draft.note(&rule.place, &called(rule), why);
                 }
                 n.to_string()
             }
@@ -216,10 +220,10 @@ impl<'a> Reader<'a> {
         let Some(with) = self.home(rule, &["with-rsc", "to"], other) else {
             return;
         };
-        if group == with {
-            return;
-        }
+
         let bond = match rule.attribute("score").map_or(Some(0), score) {
+            Some(1..) if group == with => return,
+            Some(..0) if group == with => return self.dropped(rule, "both are in one group"),
             Some(0) => return self.note(rule, NO_SCORE),
             Some(i64::MAX) => "\"must\"".to_owned(),
             Some(i64::MIN) => "\"never\"".to_owned(),
@@ -259,7 +263,7 @@ impl<'a> Reader<'a> {
             return self.dropped(rule, why);
         }
         if first == then {
-            return;
+            return fulfil(rule);
         }
         let worth = rule.attribute("score").and_then(score);
         let kind = match (rule.attribute("kind"), worth) {
@@ -282,6 +286,13 @@ impl<'a> Reader<'a> {
             groups,
         });
     }
+}
+
+/// Takes what the order of a group's members fulfils of an order constraint.
+fn fulfil(rule: &Element) {
+    const ATTRIBUTES: &str =
+        "kind score action to_action first-action then-action symmetrical sequential";
+    rule.walk(&mut |part| ATTRIBUTES.split(' ').for_each(|name| _ = part.attribute(name)));
 }
 
 /// Why a location rule cannot be carried over.

@@ -26,12 +26,12 @@ fn fill(element: &mut Element, templates: &BTreeMap<String, Element>, room: &mut
     {
         *room = left;
         for part in ["class", "provider", "type"] {
-            if let Some(value) = template.attribute(part) {
-                element.attributes.entry(part.to_owned()).or_insert_with(|| value.to_owned());
+            if let Some(value) = template.attributes.get(part) {
+                element.attributes.entry(part.to_owned()).or_insert_with(|| value.clone());
             }
         }
         let action = |op: &Element| {
-            let part = |name| op.attribute(name).map(str::to_owned);
+            let part = |name| op.peek(name).map(str::to_owned);
             (part("name"), part("interval"), part("role"))
         };
         let own: Vec<_> = element.all("op").into_iter().map(action).collect();
@@ -39,7 +39,11 @@ fn fill(element: &mut Element, templates: &BTreeMap<String, Element>, room: &mut
         for list in common.iter_mut().filter(|list| list.is("operations")) {
             list.children.retain(|op| !own.contains(&action(op)));
         }
-        // Later elements win, so the primitive's own come last.
+        let names: Vec<_> =
+            element.all("nvpair").into_iter().map(|pair| pair.peek("name")).collect();
+        for set in &mut common {
+            set.children.retain(|pair| !pair.is("nvpair") || !names.contains(&pair.peek("name")));
+        }
         common.append(&mut element.children);
         element.children = common;
     }

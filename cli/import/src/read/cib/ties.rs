@@ -30,7 +30,8 @@ impl Unit<'_> {
     /// Whether it is on one node at a time in this role, and may be merged.
     fn is_single(&self, role: &str) -> bool {
         let is_promoted = is_in("master promoted", &role.to_ascii_lowercase());
-        !self.is_clone || self.is_mirror || is_promoted && self.group.is_none()
+        let is_secondary = is_in("slave unpromoted", &role.to_ascii_lowercase());
+        !self.is_clone || self.is_mirror && !is_secondary || is_promoted && self.group.is_none()
     }
 }
 

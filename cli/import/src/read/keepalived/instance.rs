@@ -3,14 +3,12 @@
 use std::collections::BTreeSet;
 use std::net::IpAddr;
 
-use super::language::{Statement, named};
-use super::{routes, shown};
-use crate::model::balancer::NO_EQUIVALENT;
-use crate::model::draft::{Draft, Failback, Place, Weight};
+use super::routes;
+use crate::model::draft::{Draft, Failback, Place};
 use crate::model::network::{Interface, Vip, address};
-use crate::model::reasons::reason;
 use crate::model::time::Time;
 use crate::read::haresources::NO_ADDRESS;
+use crate::read::statement::{Statement, named};
 
 /// Priority of the address owner, and the default priority.
 const OWNER: u8 = 255;
@@ -47,7 +45,7 @@ impl Instance {
         let mut virtual_mac = None;
         let mut nopreempt = false;
         let mut instance = Self {
-            name: block.word(1).to_owned(),
+            name: block.take(1).to_owned(),
             place: block.place.clone(),
             backup: false,
             priority: USUAL,
@@ -60,50 +58,38 @@ impl Instance {
             advert: (ADVERT, None),
         };
         for line in block.inside() {
-            let value = line.word(1);
-            match line.word(0) {
+            match line.keyword() {
                 "virtual_ipaddress" | "virtual_ipaddress_excluded" => {
                     instance.addresses(draft, line.inside());
                 }
-                "state" => state = Some(value.to_ascii_uppercase()),
-                "priority" if let Ok(number @ 1..) = value.parse() => priority = Some(number),
-                "nopreempt" => nopreempt = true,
-                "preempt" => nopreempt = false,
-                "preempt_delay" if let Some(time) = Time::read(value) => delay = Some(time),
-                "preempt_delay" if value.parse::<f64>().is_ok_and(|delay| delay <= 0.0) => {}
-                "interface" | "dev" => instance.interface = Interface::parse(value),
+                "state" => {
+                    state = line.parsed(1, |word| {
+                        ["MASTER", "BACKUP"].into_iter().find(|own| word.eq_ignore_ascii_case(own))
+                    });
+                }
+                "priority" => {
+                    priority = line.parsed(1, |word| word.parse().ok().filter(|own| *own > 0));
+                }
+                "nopreempt" | "preempt" => nopreempt = line.take(0) == "nopreempt",
+                "preempt_delay" => delay = line.parsed(1, Time::read_or_zero).flatten(),
+                "interface" | "dev" => instance.interface = line.parsed(1, Interface::parse),
                 "use_vmac" | "use_ipvlan" => {
-                    virtual_mac = Some(if value == "name" { line.word(2) } else { value });
-                    let why =
-                        "a VIP has its node's MAC address, and is announced after each failover";
-                    draft.note(&line.place, &shown(line), why);
+                    virtual_mac = Some(line.peek(if line.peek(1) == "name" { 2 } else { 1 }));
                 }
                 "virtual_routes" => routes::read(draft, line),
-                // Read below, or with the blocks that they name.
-                "unicast_peer" | "track_script" | "track_process" | "track_interface" => {}
-                "virtual_router_id" => instance.router = Some(value.to_owned()),
-                "advert_int" if let Some(time) = Time::read(value) => {
+                "virtual_router_id" => instance.router = Some(line.take(1).to_owned()),
+                "advert_int" if let Some(time) = line.parsed(1, Time::read) => {
                     instance.advert = (time, Some(line.place.clone()));
                 }
-                "unicast_src_ip" | "mcast_src_ip" if let Ok(own) = value.parse() => {
-                    instance.own = Some(own);
+                "unicast_src_ip" | "mcast_src_ip" => {
+                    instance.own = line.parsed(1, |word| word.parse().ok());
                 }
-                _ if line.block.as_ref().is_some_and(Vec::is_empty) => {}
-                word => {
-                    let word = if word.starts_with("garp") { "garp" } else { word };
-                    let why = reason("vrrp_instance", word).unwrap_or(NO_EQUIVALENT);
-                    draft.note(&line.place, &shown(line), why);
-                }
+                _ => {}
             }
         }
         let peers = named(block.inside(), "unicast_peer").flat_map(Statement::inside);
-        for peer in peers {
-            match peer.word(0).parse() {
-                Ok(address) if Some(address) == instance.own => {}
-                Ok(address) => drop(instance.peers.insert(address)),
-                Err(_) => draft.note(&peer.place, &shown(peer), "not a numeric address"),
-            }
-        }
+        let peers = peers.filter_map(|peer| peer.parsed(0, |word| word.parse().ok()));
+        instance.peers = peers.filter(|peer| Some(*peer) != instance.own).collect();
         if let Some((name, lower)) = virtual_mac.zip(instance.interface.clone()) {
             // Without a name, keepalived makes one from the router id.
             let is_name = name.starts_with(char::is_alphabetic)
@@ -124,8 +110,8 @@ impl Instance {
             vip.interface = vip.interface.take().or_else(|| instance.interface.clone());
         }
         // The same rules as in keepalived, whatever the order of the lines.
-        let master = state.as_deref() == Some("MASTER");
-        instance.backup = state.as_deref() == Some("BACKUP");
+        let master = state == Some("MASTER");
+        instance.backup = state == Some("BACKUP");
         instance.priority = priority.unwrap_or(if master { OWNER } else { USUAL });
         instance.failback = match delay {
             _ if master || instance.priority == OWNER => Failback::Auto,
@@ -136,6 +122,23 @@ impl Instance {
         instance
     }
 
+    /// Whether two nodes' files describe the same instance: they share an address, or have the same
+    /// name and router id.
+    pub(super) fn is(&self, other: &Self) -> bool {
+        self.vips.iter().any(|vip| other.has(vip))
+            || self.name == other.name && self.router.is_some() && self.router == other.router
+    }
+
+    /// The number of machines that the lists of peers show. `all` are the instances of all files.
+    pub(super) fn routers(&self, all: &[&Self]) -> usize {
+        let parts: Vec<&&Self> = all.iter().filter(|other| self.is(other)).collect();
+        let addresses = parts.iter().flat_map(|part| part.peers.iter().chain(&part.own));
+        let addresses: BTreeSet<&IpAddr> = addresses.collect();
+        // A list may have the machine's own address, so that all files can share it.
+        let most = self.peers.len() + 1;
+        if parts.len() > 1 { most.min(addresses.len()) } else { most }
+    }
+
     /// Whether the instance has that address too.
     pub(super) fn has(&self, vip: &Vip) -> bool {
         self.vips.iter().any(|own| own.address == vip.address)
@@ -143,23 +146,25 @@ impl Instance {
 
     fn addresses(&mut self, draft: &mut Draft, lines: &[Statement]) {
         for line in lines {
-            let Some(address) = address(line.word(0)) else {
-                let why = match line.word(0).contains('$') {
+            let Some(address) = line.parsed(0, address) else {
+                let why = match line.keyword().contains('$') {
                     true => "this variable is not defined in the given files",
                     false => NO_ADDRESS,
                 };
-                draft.lost(&line.place, &shown(line), why);
+                draft.lost(&line.place, &line.shown(), why);
                 continue;
             };
-            let words = || line.words.iter().map(String::as_str);
-            let interface = words().skip_while(|word| *word != "dev").nth(1);
-            let mut vip = Vip::new(address, interface.and_then(Interface::parse), &line.place);
-            let mut other = words().skip(1).step_by(2);
-            if other.any(|word| !["dev", "brd", "broadcast"].contains(&word)) {
-                let why = "imported as a VIP, without the options after the address";
-                vip.remark(Weight::Different, &line.place, why.to_owned());
+            let mut interface = None;
+            for at in 1..line.words.len() {
+                match line.peek(at) {
+                    "dev" => interface = line.parsed(at + 1, Interface::parse),
+                    // It follows from the prefix length.
+                    "brd" | "broadcast" => _ = line.take(at + 1),
+                    _ => continue,
+                }
+                line.take(at);
             }
-            self.vips.push(vip);
+            self.vips.push(Vip::new(address, interface, &line.place));
         }
     }
 }

@@ -1,13 +1,11 @@
-//! Parses the language of `keepalived.conf`: comments, quotes, definitions, lines for one host,
-//! included files, and blocks.
+//! Resolves the definitions, the lines for one host and the included files of `keepalived.conf`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use crate::model::draft::{Fault, Place, is_host, shorten};
-use crate::read::File;
+use crate::read::statement::Statement;
+use crate::read::{File, braces};
 
-/// Limit of nesting. Real files have four levels.
-const DEPTH_MAX: usize = 16;
 /// Limit of nested includes.
 const INCLUDES_MAX: usize = 8;
 /// Limit of lines of a file with all its includes.
@@ -128,22 +126,19 @@ impl Source {
     pub(super) fn blocks(&self, host: Option<&str>) -> Result<Vec<Statement>, Fault> {
         let mut defined: BTreeMap<String, String> = BTreeMap::new();
         let meant = |(name, same): &(String, bool)| (host == Some(name)) == *same;
-        let lines = self.lines.iter();
-        let lines = lines.filter(|line| line.host.as_ref().is_none_or(meant));
-        let mut tokens = lines.flat_map(|line| {
+        let mut lines = Vec::new();
+        for line in self.lines.iter().filter(|line| line.host.as_ref().is_none_or(meant)) {
             let text = replaced(&line.text, &defined);
-            let mut tokens = Vec::new();
             if let Some((name, value)) = definition(&text) {
                 defined.insert(name.to_owned(), value.to_owned());
             } else {
-                for text in text.lines() {
-                    tokens.extend(self::tokens(text));
-                    tokens.push(Token::End);
-                }
+                lines.push((&line.place, text));
             }
-            tokens.into_iter().map(|token| (&line.place, token))
-        });
-        statements(&mut tokens, None, 0)
+        }
+        let lines = lines
+            .iter()
+            .flat_map(|(place, text)| text.lines().map(|line| ((*place).clone(), line)));
+        braces::parse_lines(lines)
     }
 }
 
@@ -155,17 +150,15 @@ fn included<'a>(from: &str, wanted: &str, files: &[File<'a>]) -> Vec<File<'a>> {
     }
     let (home, own) = parts(from);
     let (below, pattern) = parts(wanted);
-    let there = match (below.starts_with('/'), home, below) {
-        (true, _, _) | (false, "", _) => below.to_owned(),
-        (false, _, "") => home.to_owned(),
-        _ => format!("{home}/{below}"),
-    };
     let mut named = files.to_vec();
     named.retain(|(path, _)| parts(path).1 != own && fits(pattern, parts(path).1));
-    let is_near = |(path, _): &File<'_>| parts(path).0 == there;
-    if named.iter().any(is_near) {
-        named.retain(is_near);
-    }
+    // The length of the end of `below` that leads from `home` to the file.
+    let nearness = |(path, _): &File<'_>| {
+        let rest = parts(path).0.strip_prefix(home)?.trim_start_matches('/');
+        below.ends_with(rest).then_some(rest.len())
+    };
+    let nearest = named.iter().map(nearness).max().flatten();
+    named.retain(|file| nearness(file) == nearest);
     named
 }
 
@@ -221,143 +214,20 @@ fn replaced(text: &str, defined: &BTreeMap<String, String>) -> String {
     out
 }
 
-/// Words, with the block after them if there is one.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct Statement {
-    pub(super) place: Place,
-    pub(super) words: Vec<String>,
-    pub(super) block: Option<Vec<Statement>>,
-}
-
-impl Statement {
-    pub(super) fn word(&self, at: usize) -> &str {
-        self.words.get(at).map_or("", String::as_str)
-    }
-
-    pub(super) fn inside(&self) -> &[Statement] {
-        self.block.as_deref().unwrap_or(&[])
-    }
-}
-
-/// The statements with this first word.
-pub(super) fn named<'a>(
-    statements: &'a [Statement],
-    name: &'a str,
-) -> impl Iterator<Item = &'a Statement> {
-    statements.iter().filter(move |statement| statement.word(0) == name)
-}
-
-/// Whether both have the same content, wherever they are in the files.
-pub(super) fn same(one: &[Statement], two: &[Statement]) -> bool {
-    let equal = |(one, two): (&Statement, &Statement)| {
-        one.words == two.words && same(one.inside(), two.inside())
-    };
-    one.len() == two.len() && one.iter().zip(two).all(equal)
-}
-
-/// Combines tokens into statements, up to the brace that closes the block of `head`.
-fn statements<'a>(
-    tokens: &mut impl Iterator<Item = (&'a Place, Token)>,
-    head: Option<&Statement>,
-    depth: usize,
-) -> Result<Vec<Statement>, Fault> {
-    let mut all: Vec<Statement> = Vec::new();
-    let mut words = Vec::new();
-    while let Some((place, token)) = tokens.next() {
-        if let Token::Word(word) = token {
-            words.push(word);
-            continue;
-        }
-        let mut statement =
-            Statement { place: place.clone(), words: std::mem::take(&mut words), block: None };
-        if token == Token::Open {
-            // The block's name may be on the previous line.
-            if statement.words.is_empty() {
-                let name = all.pop_if(|last| last.block.is_none());
-                statement = name.unwrap_or(statement);
-            }
-            if depth >= DEPTH_MAX {
-                let what = "blocks are nested too deeply";
-                return Err(Fault::new(place, what, "close the braces"));
-            }
-            statement.block = Some(statements(tokens, Some(&statement), depth + 1)?);
-            all.push(statement);
-            continue;
-        }
-        if !statement.words.is_empty() {
-            all.push(statement);
-        }
-        match (token, head) {
-            (Token::Close, Some(_)) => return Ok(all),
-            (Token::Close, None) => {
-                let next = "remove it, or add the opening brace";
-                return Err(Fault::new(place, "unmatched closing brace", next));
-            }
-            _ => {}
-        }
-    }
-    let Some(open) = head else { return Ok(all) };
-    let what = format!("the block `{}` is not closed", shorten(open.word(0)));
-    Err(Fault::new(&open.place, what, "close it with `}`"))
-}
-
-#[derive(Debug, PartialEq, Eq)]
-enum Token {
-    Word(String),
-    Open,
-    Close,
-    /// End of a line.
-    End,
-}
-
-/// The words and braces of a line. Text in double quotes is taken literally.
-fn tokens(text: &str) -> Vec<Token> {
-    let mut tokens = Vec::new();
-    let mut word: Option<String> = None;
-    let mut quoted = false;
-    let mut chars = text.chars().peekable();
-    while let Some(c) = chars.next() {
-        match c {
-            '\\' if quoted => word.get_or_insert_default().extend(chars.next()),
-            '"' => {
-                quoted = !quoted;
-                word.get_or_insert_default();
-            }
-            _ if quoted => word.get_or_insert_default().push(c),
-            '#' | '!' => break,
-            // A name that is not defined.
-            '$' if chars.peek() == Some(&'{') => {
-                let word = word.get_or_insert_default();
-                word.push(c);
-                for c in chars.by_ref() {
-                    word.push(c);
-                    if c == '}' {
-                        break;
-                    }
-                }
-            }
-            '{' | '}' => {
-                tokens.extend(word.take().map(Token::Word));
-                tokens.push(if c == '{' { Token::Open } else { Token::Close });
-            }
-            c if c.is_whitespace() => tokens.extend(word.take().map(Token::Word)),
-            c => word.get_or_insert_default().push(c),
-        }
-    }
-    tokens.extend(word.take().map(Token::Word));
-    tokens
-}
-
 #[cfg(test)]
 mod tests {
-    use super::{Source, Statement, fits, replaced, tokens};
+    use super::{Source, Statement, fits, replaced};
+    use crate::read::value::Value;
     use std::collections::BTreeMap;
 
     fn said(files: &[(&str, &str)], host: Option<&str>) -> String {
+        fn words(statement: &Statement) -> String {
+            statement.words.iter().map(Value::peek).collect::<Vec<_>>().join(" ")
+        }
         fn show(statements: &[Statement]) -> String {
             let one = |statement: &Statement| match &statement.block {
-                Some(inside) => format!("{}{{{}}}", statement.words.join(" "), show(inside)),
-                None => format!("{};", statement.words.join(" ")),
+                Some(inside) => format!("{}{{{}}}", words(statement), show(inside)),
+                None => format!("{};", words(statement)),
             };
             statements.iter().map(one).collect()
         }
@@ -369,7 +239,7 @@ mod tests {
     fn quotes_hide_braces_and_comments() {
         let text = "a \"b } # ! \\\" {\" c # d\ne { f }\ng\n{\nh}";
         assert_eq!(said(&[("k", text)], None), "a b } # ! \" { c;e{f;}g{h;}");
-        assert_eq!(tokens("%{x}").len(), 4, "outside of quotes a brace is one");
+        assert_eq!(said(&[("k", "%{x}")], None), "%{x;}");
     }
 
     #[test]

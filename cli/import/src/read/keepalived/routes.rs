@@ -4,29 +4,29 @@ use std::net::IpAddr;
 
 use kodo_config::cluster::Cidr;
 
-use super::language::{Statement, named};
-use super::shown;
 use crate::model::draft::Draft;
 use crate::model::network::Route;
+use crate::read::statement::{Statement, named};
+use crate::read::value::Value;
 
 /// Reads a block of routes.
 pub(super) fn read(draft: &mut Draft, block: &Statement) {
     for line in block.inside() {
         let Some((to, via)) = parse(&line.words) else {
             let why = "only routes of the form `NETWORK via ROUTER` are supported";
-            draft.lost(&line.place, &shown(line), why);
+            draft.lost(&line.place, &line.shown(), why);
             continue;
         };
-        let floating = block.word(0) == "virtual_routes";
-        draft.route(Route { to, via, floating, was: shown(line), place: line.place.clone() });
+        let floating = block.keyword() == "virtual_routes";
+        draft.route(Route { to, via, floating, was: line.shown(), place: line.place.clone() });
     }
 }
 
 /// `[to] NETWORK via|gw ROUTER [dev INTERFACE]`, with the pairs in any order. The router's address
 /// identifies the port.
-fn parse(words: &[String]) -> Option<(Option<Cidr>, IpAddr)> {
+fn parse(words: &[Value]) -> Option<(Option<Cidr>, IpAddr)> {
     let (mut to, mut via) = (None, None);
-    let mut words = words.iter().map(String::as_str);
+    let mut words = words.iter().map(Value::peek);
     while let Some(word) = words.next() {
         match word {
             "via" | "gw" if via.is_none() => via = Some(words.next()?.parse::<IpAddr>().ok()?),
@@ -56,7 +56,8 @@ pub(super) fn forwarding(blocks: &[Statement]) -> Option<&Statement> {
     let mut routes = routes.flat_map(Statement::inside);
     let mut settings = named(blocks, "virtual_server").flat_map(Statement::inside);
     let is_nat = |line: &&Statement| {
-        matches!(line.word(0), "lb_kind" | "lvs_method") && line.word(1).eq_ignore_ascii_case("nat")
+        matches!(line.keyword(), "lb_kind" | "lvs_method")
+            && line.peek(1).eq_ignore_ascii_case("nat")
     };
     let route = routes.find(|line| matches!(parse(&line.words), Some((Some(_), _))));
     route.or_else(|| settings.find(is_nat))

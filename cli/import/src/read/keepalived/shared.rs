@@ -5,9 +5,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::View;
 use super::instance::Instance;
-use super::language::{Statement, named};
 use crate::model::draft::{Draft, Failback, Group, Member, Weight, tidy};
 use crate::model::network::{Medium, NodeAddress, Traffic};
+use crate::read::statement::{Statement, named};
 
 /// One instance, as each node's file describes it.
 type Parts<'a> = Vec<(&'a View, &'a Instance)>;
@@ -19,7 +19,7 @@ pub(super) fn join(draft: &mut Draft, views: &[View]) {
         for instance in &view.instances {
             let known = joined.iter_mut().find(|parts| {
                 let elsewhere = parts.iter().all(|(other, _)| other.node != view.node);
-                elsewhere && parts.iter().any(|(_, other)| same(instance, other))
+                elsewhere && parts.iter().any(|(_, other)| instance.is(other))
             });
             match known {
                 Some(parts) => parts.push((view, instance)),
@@ -43,16 +43,22 @@ pub(super) fn join(draft: &mut Draft, views: &[View]) {
                 vip.interface.clone_from(&there.interface);
             }
         }
-        let sync = parts.iter().find_map(|(view, instance)| sync_group(view, instance));
+        let syncs = parts.iter().filter_map(|(view, instance)| sync_group(view, instance));
+        let sync = syncs.reduce(|first, _| first);
         match sync.as_ref().and_then(|name| homes.get(name)) {
             Some(at) => {
                 let home = &mut draft.groups[*at];
                 home.members.append(&mut group.members);
-                if home.prefer != group.prefer {
-                    let what = format!("the order of nodes in {}", group.name);
-                    let why = "is in the same sync group and has a different order, which is used";
-                    let why = format!("{} {why}", home.name);
-                    draft.note(&group.place, &what, &why);
+                let differences = [
+                    ("the order of nodes", home.prefer != group.prefer),
+                    ("the preemption", home.failback != group.failback),
+                ];
+                let why = format!(
+                    "{} is in the same sync group and differs, and is the one imported",
+                    home.name
+                );
+                for (what, _) in differences.into_iter().filter(|(_, differs)| *differs) {
+                    draft.note(&group.place, &format!("{what} in {}", group.name), &why);
                 }
             }
             None => {
@@ -93,21 +99,14 @@ fn medium(draft: &Draft, parts: &Parts<'_>) -> Medium {
     Medium { traffic, interface: first.interface.clone(), addresses, place: first.place.clone() }
 }
 
-/// Whether two nodes' files describe the same instance: they share an address, or have the same
-/// name and router id.
-fn same(one: &Instance, two: &Instance) -> bool {
-    one.vips.iter().any(|vip| two.has(vip))
-        || one.name == two.name && one.router.is_some() && one.router == two.router
-}
-
 /// The `vrrp_sync_group` that contains an instance.
 fn sync_group(view: &View, instance: &Instance) -> Option<String> {
     let mut holding = named(&view.blocks, "vrrp_sync_group").filter(|block| {
         let lists = named(block.inside(), "group").flat_map(Statement::inside);
         let mut names = lists.flat_map(|line| &line.words);
-        names.any(|name| *name == instance.name)
+        names.any(|name| name.take_if(|name| name == instance.name))
     });
-    holding.next().map(|block| tidy(block.word(1)))
+    holding.next().map(|block| tidy(block.take(1)))
 }
 
 fn group(draft: &mut Draft, parts: &Parts<'_>, views: &[View]) -> Group {

@@ -1,30 +1,27 @@
 //! `vrrp_script` and `vrrp_track_process`: keepalived's checks of programs on its own machine.
 
-use super::language::{Statement, named};
-use super::shown;
 use crate::model::agents::{is_in, is_word};
 use crate::model::behaviour::Watch;
 use crate::model::draft::{Draft, quoted};
 use crate::model::network::Interface;
 use crate::model::time::Time;
 use crate::read::site::Program;
+use crate::read::statement::{Statement, named};
+use crate::read::value::Value;
 
 /// keepalived's default `interval`. That is also the default `timeout`.
 const INTERVAL: Time = Time(1_000);
 
 /// Reads one such block. `blocks` are all of its file.
 pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
-    let lists = blocks
-        .iter()
-        .flat_map(Statement::inside)
-        .filter(|statement| is_in("track_script track_process", statement.word(0)));
-    if !lists.flat_map(Statement::inside).any(|entry| entry.word(0) == block.word(1)) {
-        return draft.note(&block.place, &shown(block), "not needed: no instance tracks it");
+    let names_it = |entry: &&Statement| entry.words[0].take_if(|name| name == block.peek(1));
+    if entries(blocks).filter(names_it).count() == 0 {
+        return draft.note(&block.place, &block.shown(), "not needed: no instance tracks it");
     }
     let value = |key| {
-        named(block.inside(), key)
-            .last()
-            .map(|statement| statement.words[1..].join(" ").trim_matches('\'').to_owned())
+        let words = named(block.inside(), key).last()?.words.iter().skip(1);
+        let words: Vec<&str> = words.map(Value::take).collect();
+        Some(words.join(" ").trim_matches('\'').to_owned())
     };
     let script = value("script").unwrap_or_default();
     let words = Vec::from_iter(
@@ -45,11 +42,11 @@ pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
         |key| value(key).and_then(|text| text.parse::<u8>().ok()).unwrap_or(1).max(1).to_string();
     let interval = time("interval", INTERVAL);
     let text =
-        process.clone().unwrap_or_else(|| format!("{} {script}", block.word(1))).to_lowercase();
+        process.clone().unwrap_or_else(|| format!("{} {script}", block.take(1))).to_lowercase();
     let program = Program::ALL.into_iter().find(|program| text.contains(program.name()));
     draft.behaviour.watches.push(Watch {
         place: block.place.clone(),
-        was: shown(block),
+        was: block.shown(),
         text,
         program: program.map(|program| (program.name(), program.file())),
         process: process.filter(|process| is_word(process)),
@@ -69,10 +66,25 @@ pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
     }
 }
 
+/// The entries of all lists of tracked scripts and processes.
+fn entries(blocks: &[Statement]) -> impl Iterator<Item = &Statement> {
+    let lists = blocks.iter().flat_map(Statement::inside);
+    let lists = lists.filter(|list| is_in("track_script track_process", list.keyword()));
+    lists.flat_map(Statement::inside).filter(|entry| !entry.words.is_empty())
+}
+
+/// Reports the tracked scripts and processes that [`read`] has not found.
+pub(super) fn report_undefined(draft: &mut Draft, blocks: &[Statement]) {
+    for entry in entries(blocks).filter(|entry| !entry.is_used()) {
+        let why = "its `vrrp_script` or `vrrp_track_process` is not in the given files";
+        draft.lost(&entry.place, &format!("the check {}", entry.shown()), why);
+    }
+}
+
 /// Reads the `track_interface` of an instance or a sync group.
 pub(super) fn interfaces(draft: &mut Draft, block: &Statement) {
     let lines = named(block.inside(), "track_interface").flat_map(Statement::inside);
     draft.behaviour.tracked.extend(
-        lines.filter_map(|line| Some((Interface::parse(line.word(0))?, line.place.clone()))),
+        lines.filter_map(|line| Some((line.parsed(0, Interface::parse)?, line.place.clone()))),
     );
 }

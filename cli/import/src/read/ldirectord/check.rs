@@ -36,13 +36,8 @@ fn usual_service(port: u16) -> &'static str {
     }
 }
 
-pub(super) fn read(
-    draft: &mut Draft,
-    balancer: &Balancer,
-    own: &Block<'_>,
-    global: &Block<'_>,
-) -> Probe {
-    let count = |block: &Block<'_>| block.parsed("failurecount", |value| value.parse().ok());
+pub(super) fn read(draft: &mut Draft, balancer: &Balancer, own: &Block, global: &Block) -> Probe {
+    let count = |block: &Block| block.parsed("failurecount", |value| value.parse().ok());
     let mut probe = Probe {
         port: own.parsed("checkport", port),
         interval: own.time("checkinterval").or(global.time("checkinterval")).or(Some(INTERVAL)),
@@ -51,11 +46,10 @@ pub(super) fn read(
     };
     // Each of the two timeouts is the default of the other.
     let timeout = |first, second| {
-        let of = |block: &Block<'_>| block.time(first).or(block.time(second));
+        let of = |block: &Block| block.time(first).or(block.time(second));
         of(own).or(of(global))
     };
     probe.timeout = timeout("checktimeout", "negotiatetimeout").or(Some(CONNECT));
-    let service = own.value("service").unwrap_or(usual_service(balancer.port));
     let line = own.get("checktype");
     let place = line.map_or(&balancer.place, |line| &line.place);
     match line.map_or("negotiate", |line| line.value()) {
@@ -70,7 +64,10 @@ pub(super) fn read(
         // A number mixes connections and requests.
         kind if kind == "negotiate" || kind.parse::<u32>().is_ok() => {
             probe.timeout = timeout("negotiatetimeout", "checktimeout").or(Some(NEGOTIATE));
-            negotiate(draft, balancer, own, service, &mut probe);
+            negotiate(draft, balancer, own, &mut probe);
+            if kind != "negotiate" {
+                draft.note(place, &format!("checktype={kind}"), "every check sends the request");
+            }
         }
         kind => {
             draft.lost(place, &format!("checktype={}", shorten(kind)), NO_PROGRAM);
@@ -81,13 +78,8 @@ pub(super) fn read(
 }
 
 /// A check that speaks the service's protocol.
-fn negotiate(
-    draft: &mut Draft,
-    balancer: &Balancer,
-    own: &Block<'_>,
-    service: &str,
-    probe: &mut Probe,
-) {
+fn negotiate(draft: &mut Draft, balancer: &Balancer, own: &Block, probe: &mut Probe) {
+    let service = own.value("service").unwrap_or(usual_service(balancer.port));
     let place = own.get("service").map_or(&balancer.place, |line| &line.place);
     match service {
         "http" | "https" => {

@@ -198,6 +198,11 @@ pub(super) fn settle(network: &Network, draft: &mut Draft) {
         let own = port.own_network(vip.address);
         let stated = port.nets.iter().find(|net| net.holds(vip.address) && !net.guessed);
         let net = own.or(stated.copied()).unwrap_or(Net::host(vip.address));
+        if let Some(old) = vip.prefix.filter(|old| *old != net.of.prefix) {
+            let why =
+                format!("its prefix length is that of its network, /{}, not /{old}", net.of.prefix);
+            vip.remark(Weight::Different, &vip.place.clone(), why);
+        }
         (vip.prefix, vip.outside) = (Some(net.of.prefix), own.is_none());
         let why = "it is the network or broadcast address, if the prefix length is";
         (!net.takes(vip.address)).then(|| format!("{why} /{}", net.of.prefix))

@@ -1,0 +1,107 @@
+//! A site that could fail over still does, or the report begins with the reason.
+
+use kodo_config::cluster::SplitBrain;
+use kodo_import::Known;
+
+use super::{Files, cluster_of, has, lacks, made, sources, text_of, words_of};
+
+/// The notes under the first heading, if that is the one about failover.
+fn warnings(files: Files<'_>) -> String {
+    let (made, _) = made(&sources(files), &Known::default()).expect("a cluster file");
+    let notes = made.notes.iter().take_while(|note| note.heading() == "What would not fail over");
+    notes.map(|note| format!("{note}\n")).collect()
+}
+
+fn instance(priority: u8, peers: &[u8], more: &str) -> String {
+    let peers: Vec<String> = peers.iter().map(|last| format!("10.7.0.{last}")).collect();
+    format!(
+        "vrrp_instance edge {{\n interface eth0\n priority {priority}\n {more}\n unicast_peer {{\n{}\n}}\n \
+         virtual_ipaddress {{\n 10.7.0.9/24\n }}\n}}\n",
+        peers.join("\n")
+    )
+}
+
+#[test]
+fn lists_of_peers_may_have_the_own_address() {
+    let own = "unicast_src_ip 10.7.0.2";
+    for (one, more, two, count) in [
+        (&[2, 3][..], "", &[2, 3][..], 2),
+        (&[3], "", &[2], 2),
+        (&[3], "", &[3, 2], 2),
+        (&[2, 3], own, &[2, 3], 2),
+        (&[3], own, &[2, 3], 2),
+        (&[3, 4], "", &[2, 4], 3),
+        (&[2, 3, 4], "", &[2, 3, 4], 3),
+    ] {
+        let (one, two) = (instance(120, one, more), instance(110, two, ""));
+        let files = [("a.conf", &*one), ("b.conf", &*two)];
+        let cluster = cluster_of(&files);
+        assert_eq!(cluster.nodes.len(), count, "{one}{two}");
+        assert_eq!(cluster.split_brain == SplitBrain::Quorum, count == 3);
+        has(&words_of(&files), &["\"10.7.0.2/24\"", "\"10.7.0.3/24\""]);
+        assert_eq!(warnings(&files).is_empty(), count == 2, "{}", warnings(&files));
+    }
+}
+
+#[test]
+fn a_guessed_node_that_a_failover_needs_is_reported() {
+    let (one, two) = (instance(120, &[3, 4], ""), instance(110, &[2, 4], ""));
+    has(
+        &warnings(&[("a.conf", &one), ("b.conf", &two)]),
+        &["the group edge: without node3, it runs nowhere after node1 has failed", "no quorum"],
+    );
+    has(&warnings(&[("a.conf", &one)]), &["if `unicast_peer` lists this machine too"]);
+
+    let (one, two) = (instance(120, &[3, 4, 5], ""), instance(110, &[2, 4, 5], ""));
+    has(&warnings(&[("a.conf", &one), ("b.conf", &two)]), &["node3 and node4, it does not start"]);
+
+    // A part that no file includes counts as a machine.
+    let (one, two) = (instance(120, &[3], ""), instance(110, &[2], ""));
+    let part = "global_defs {\n script_user root\n}\n";
+    has(&warnings(&[("a.conf", &one), ("b.conf", &two), ("c.conf", part)]), &["without node3"]);
+}
+
+#[test]
+fn a_node_that_only_the_cib_remembers_is_doubted() {
+    let crm = "node 1: ash\nnode 2: fir\nnode 3: gone\nprimitive one IPaddr2 params ip=10.7.0.8\n";
+    let corosync = "nodelist {\n node {\n ring0_addr: ash\n }\n node {\n ring0_addr: fir\n }\n}\n";
+    assert_eq!(warnings(&[("crm.txt", crm)]), "");
+    has(
+        &warnings(&[("crm.txt", crm), ("corosync.conf", corosync)]),
+        &["without gone, it runs nowhere"],
+    );
+}
+
+#[test]
+fn constraints_that_leave_a_group_no_node_are_reported() {
+    let site = "node 1: ash\nnode 2: fir\nprimitive one IPaddr2 params ip=10.7.0.8\n\
+        primitive two IPaddr2 params ip=10.7.0.9\n";
+    assert_eq!(warnings(&[("crm.txt", site)]), "");
+    for (rules, why) in [
+        ("location l one -inf: fir", "one-group: it runs nowhere after ash has failed: fir: "),
+        ("colocation c -inf: one two", "it runs nowhere after"),
+    ] {
+        has(&warnings(&[("crm.txt", &format!("{site}{rules}\n"))]), &[why]);
+    }
+}
+
+#[test]
+fn a_virtual_server_that_checks_its_own_machine_is_no_balancer() {
+    let file = |last: u8| {
+        let check = format!("real_server 10.7.0.{last} 3306 {{\n TCP_CHECK {{\n }}\n }}");
+        let server =
+            format!("virtual_server 10.7.0.9 3306 {{\n lb_kind DR\n protocol TCP\n {check}\n}}\n");
+        instance(100 + last, &[], "") + &server
+    };
+    let texts = [file(2), file(3), file(4)];
+    let files = [("a.conf", &*texts[0]), ("b.conf", &*texts[1]), ("c.conf", &*texts[2])];
+    for files in [&files[..2], &files] {
+        assert_eq!(warnings(files).matches("the machine itself").count(), files.len());
+        lacks(&words_of(files), &["[[balancer]]"]);
+    }
+    let same = [files[0], ("b.conf", &texts[0])];
+    has(&text_of(&same), &["[[balancer]]"]);
+    assert_eq!(warnings(&same), "");
+    let scripted = texts[0].replace("TCP_CHECK", "notify_down /bin/leave\n TCP_CHECK");
+    has(&warnings(&[("a.conf", &scripted)]), &["If this only server is the old machine"]);
+}
