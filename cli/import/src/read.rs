@@ -27,7 +27,7 @@ mod value;
 use self::format::Format;
 use self::scripts::Scripts;
 use self::tree::Disk;
-use crate::model::draft::{Draft, Fault, Place};
+use crate::model::draft::{Draft, Fault, Place, shorten};
 
 /// Largest file that is read: far larger than any real one, and small enough to be harmless.
 pub const TEXT_MAX: usize = 1 << 20;
@@ -121,6 +121,11 @@ fn read_heartbeat_and_pacemaker<'a>(
     }
     let listed = corosync::read(draft, &corosync)?;
     cib::read(draft, scripts, &cibs[0], &cibs[1])?;
+    let strangers: Vec<&String> = listed.iter().filter(|name| draft.find(name).is_none()).collect();
+    for name in strangers {
+        let why = "the CIB has no such node: check that both files are of one cluster";
+        draft.guessed(&Place::new(corosync[0].0, 1), &format!("the node {}", shorten(name)), why);
+    }
     // A CIB keeps the nodes that were removed from Corosync's list.
     let listed: Vec<String> =
         listed.iter().filter_map(|name| Some(draft.find(name)?.name.clone())).collect();

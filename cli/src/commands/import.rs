@@ -14,6 +14,8 @@ use crate::output::terminal::say;
 /// Limits of the files that one line of a server's configuration brings: a node has them in memory.
 const BYTES: u64 = 256 << 20;
 const FILES: usize = 50_000;
+/// Signs of a secret in a service's file: a key, or one of HAProxy's passwords.
+const SECRETS: [&str; 3] = ["PRIVATE KEY-----", "stats auth ", "insecure-password "];
 
 pub(crate) const EXAMPLES: &str = "\
 From Heartbeat 1:
@@ -73,9 +75,10 @@ pub(crate) fn run(asked: &Import) -> Result<(), String> {
         &files,
     )?;
     if asked.output.is_some() || !files.is_empty() {
-        let keys = files
-            .iter()
-            .filter(|file| String::from_utf8_lossy(&file.bytes).contains("PRIVATE KEY-----"));
+        let keys = files.iter().filter(|file| {
+            let text = String::from_utf8_lossy(&file.bytes);
+            SECRETS.iter().any(|mark| text.contains(mark))
+        });
         let beside = asked.output.as_deref().unwrap_or(Path::new("cluster.toml"));
         eprint!(
             "{}",

@@ -108,7 +108,7 @@ pub(crate) fn is_secret(name: &str) -> bool {
 
 /// Whether a value is a number, an address, a duration, a path or a keyword of the old programs.
 pub(crate) fn is_plain(value: &str) -> bool {
-    const KNOWN: &str = "true false yes no on off started stopped inf infinity -infinity stop ignore none fence block standby slave unpromoted";
+    const KNOWN: &str = "true false yes no on off started stopped inf infinity -infinity stop ignore none fence block standby reboot master promoted slave unpromoted";
     let address = value.split('/').next().unwrap_or(value);
     value.starts_with('/') && is_made_of(value, "/._-")
         || value.parse::<i64>().is_ok()

@@ -66,7 +66,8 @@ pub(crate) fn lose_link(draft: &mut Draft, place: &Place, path: &str, target: &s
     let [path, target] = [path, target].map(|path| if is_path(path) { path } else { "PATH" });
     let why = format!(
         "each service has its own root file system. If this is a directory on a volume, write \
-         `persistent = {{ \"{path}\" = \"{target}\" }}` in the service that uses it, with the volume's `mount`"
+         `persistent = {{ \"{path}\" = \"{target}\" }}` in the service that uses it. The target must \
+         be below the volume's `mount`, which is /data beside a database, and the recipe must not be an OCF agent"
     );
     draft.lost(place, &format!("the link at {path}"), &why);
 }

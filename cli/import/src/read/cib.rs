@@ -46,6 +46,8 @@ struct Reader<'a> {
     roles: BTreeMap<String, String>,
     /// The ids of fence devices. Their constraints are not needed: a node never fences itself.
     fences: BTreeSet<String>,
+    /// The ids of promotable resources that were not imported.
+    lost_roles: BTreeSet<String>,
     symmetric: bool,
     /// `rsc_defaults`, and cluster options that are settings of a group here.
     defaults: Settings<'a>,
@@ -110,6 +112,7 @@ pub(crate) fn read(
         ids,
         homes: BTreeMap::new(),
         roles: BTreeMap::new(),
+        lost_roles: BTreeSet::new(),
         symmetric: true,
         fences: BTreeSet::new(),
         defaults: BTreeMap::new(),

@@ -93,8 +93,14 @@ pub(crate) fn read(
         return Ok(parts);
     }
     name(draft, &mut views)?;
+    let others = draft.balancers.len();
     for View { blocks, .. } in &views {
         blocks.iter().for_each(|block| read_block(draft, block, blocks));
+    }
+    if views.len() == 1 {
+        for balancer in draft.balancers.clone().iter().skip(others) {
+            virtual_server::doubt_only_server(draft, balancer);
+        }
     }
     let forwarding = views.iter().find_map(|view| routes::forwarding(&view.blocks));
     draft.forwards = draft.forwards.take().or(forwarding.map(|line| line.place.clone()));

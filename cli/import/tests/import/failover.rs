@@ -102,6 +102,5 @@ fn a_virtual_server_that_checks_its_own_machine_is_no_balancer() {
     let same = [files[0], ("b.conf", &texts[0])];
     has(&text_of(&same), &["[[balancer]]"]);
     assert_eq!(warnings(&same), "");
-    let scripted = texts[0].replace("TCP_CHECK", "notify_down /bin/leave\n TCP_CHECK");
-    has(&warnings(&[("a.conf", &scripted)]), &["If this only server is the old machine"]);
+    has(&warnings(&files[..1]), &["if this only server is the old machine itself"]);
 }

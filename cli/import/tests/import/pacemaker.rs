@@ -319,3 +319,26 @@ fn corosync_says_how_soon_a_node_was_dead() {
         assert_eq!(timing(totem, nodes), Some(line), "{totem}");
     }
 }
+
+#[test]
+fn ping_targets_are_imported() {
+    let site = "node a\nnode b\nprimitive ip IPaddr2 params ip=10.0.0.9\n\
+        location reach ip rule -inf: not_defined pingd or pingd lte 0\n";
+    let ping = "primitive gw ocf:pacemaker:ping params host_list=\"10.0.0.254 10.0.0.253\" dampen=33s\nclone all gw\n";
+    has(
+        &text_of(&[("crm.txt", &format!("{site}{ping}"))]),
+        &[
+            "ping = [\"10.0.0.254\", \"10.0.0.253\"]\n",
+            "gw: dampen=33s",
+            "built in: a node that reaches no",
+        ],
+    );
+    has(&text_of(&[("crm.txt", site)]), &["no ping target was imported"]);
+}
+
+#[test]
+fn a_tie_to_a_lost_primary_is_named() {
+    let site = "node a\nnode b\nprimitive ip IPaddr2 params ip=10.0.0.9\nprimitive db pgsql\nms all db\n\
+        colocation near inf: ip all:Master\n";
+    has(&notes_of(&[("crm.txt", site)]).join("\n"), &["rsc_colocation near: its promotable"]);
+}

@@ -1,4 +1,4 @@
-//! Primitives that are not services: file systems, DRBD and fence devices.
+//! Primitives that are not services: file systems, links, DRBD, ping targets and fence devices.
 
 use super::element::Element;
 use super::{Reader, Settings, settings};
@@ -16,6 +16,11 @@ impl<'a> Reader<'a> {
     fn parameter(&self, node: &'a Element, name: &str, number: &str) -> Option<&'a str> {
         let parameters = self.parameters(node);
         Some(parameters.get(name).or(parameters.get(number))?.take())
+    }
+
+    pub(super) fn ping(&mut self, node: &'a Element) {
+        let targets = self.parameter(node, "host-list", "1").unwrap_or("");
+        targets.split_whitespace().for_each(|target| self.draft.ping(target, &node.place));
     }
 
     pub(super) fn link(&mut self, node: &'a Element) {

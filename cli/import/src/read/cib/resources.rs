@@ -91,6 +91,7 @@ impl<'a> Reader<'a> {
                 false => ROLES,
             };
             let what = format!("{id} ({})", agent_of(inner));
+            self.lost_roles.insert(id.to_owned());
             node.take_all();
             return self.draft.lost(&node.place, &what, why);
         }
@@ -272,6 +273,10 @@ impl<'a> Reader<'a> {
         let class = node.attribute("class").unwrap_or("");
         if class == "stonith" {
             self.fence(node, id);
+            return None;
+        }
+        if matches!(kind, "ping" | "pingd") {
+            self.ping(node);
             return None;
         }
         if kind == "symlink" {

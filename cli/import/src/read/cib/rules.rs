@@ -41,6 +41,12 @@ impl<'a> Reader<'a> {
     pub(super) fn rule(&mut self, rule: &'a Element) {
         match rule.name.as_str() {
             "rsc_location" => self.location(rule),
+            "rsc_colocation"
+                if operands(rule).iter().any(|(id, _)| self.lost_roles.contains(*id))
+                    && is_tie(rule) =>
+            {
+                self.dropped(rule, "its promotable resource was not imported: add a `[[colocation]]` with the group that promotes it");
+            }
             "rsc_colocation" if is_tie(rule) && self.is_within_group(rule) => {}
             "rsc_order" if self.is_within_group(rule) => fulfil(rule),
             "rsc_colocation" => self.colocation(rule),
@@ -125,6 +131,8 @@ impl<'a> Reader<'a> {
             let holds = |name: &String| Some((self.holds(inner, name)?, name.clone()));
             let Some(judged) = names.iter().map(holds).collect::<Option<Vec<_>>>() else {
                 match why_not(inner) {
+                    ALWAYS if self.draft.ping.is_empty() => self
+                        .dropped(written, "no ping target was imported: set `ping` in `[cluster]`"),
                     ALWAYS => self.note(written, ALWAYS),
                     why => self.dropped(written, why),
                 }

@@ -65,6 +65,7 @@ fn kind(element: &Element) -> Option<&'static str> {
     let primitive = *element.all("primitive").first().filter(|_| !element.is("group"))?;
     match primitive.peek("type").unwrap_or("") {
         _ if primitive.peek("class") == Some("stonith") => Some("stonith"),
+        "ping" | "pingd" => Some("ping"),
         agent if is_vip(agent) => Some("vip"),
         agent if is_drbd(agent) => Some("drbd"),
         agent if is_file_system(agent) => Some("filesystem"),

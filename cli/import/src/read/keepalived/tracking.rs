@@ -16,7 +16,11 @@ const INTERVAL: Time = Time(1_000);
 pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
     let names_it = |entry: &&Statement| entry.words[0].take_if(|name| name == block.peek(1));
     if entries(blocks).filter(names_it).count() == 0 {
-        return draft.note(&block.place, &block.shown(), "not needed: no instance tracks it");
+        return draft.note(
+            &block.place,
+            &block.shown(),
+            "not needed: no instance in the given files tracks it",
+        );
     }
     let value = |key| {
         let words = named(block.inside(), key).last()?.words.iter().skip(1);

@@ -2,13 +2,15 @@
 
 use std::net::IpAddr;
 
+use kodo_config::cluster::Cidr;
+
 use crate::model::balancer::{
     BALANCERS_MAX, Balancer, Endpoint, FIREWALL_MARK, Forward, NO_PROGRAM, Probe, Server, port,
     weight,
 };
 use crate::model::draft::{Draft, Place, Weight, quoted, shorten};
 use crate::model::time::Time;
-use crate::read::statement::{Statement, everywhere, named};
+use crate::read::statement::{Statement, named};
 
 /// keepalived's defaults for `persistence_timeout` without a value, `connect_timeout` and `delay_loop`.
 const PERSISTENCE: Time = Time(360_000);
@@ -42,6 +44,18 @@ pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
                 block.take_all();
             }
         }
+    }
+}
+
+/// Warns of a balancer whose only server is near its VIP. One file does not show whether that server is
+/// the machine itself.
+pub(super) fn doubt_only_server(draft: &mut Draft, balancer: &Balancer) {
+    let prefix = if balancer.address.is_ipv4() { 24 } else { 64 };
+    if let [server] = &balancer.servers[..]
+        && (Cidr { address: balancer.address, prefix }).contains(server.at.address)
+    {
+        let why = "if this only server is the old machine itself, replace the balancer by a `[[service]]` in the VIP's group";
+        draft.say(Weight::NoFailover, &server.place, &format!("the server {}", server.at), why);
     }
 }
 
@@ -110,12 +124,6 @@ fn service(
             Ok(server) => balancer.servers.push(server),
             Err(why) => draft.lost(&block.place, &block.shown(), why),
         }
-    }
-    if let [server] = &balancer.servers[..]
-        && !everywhere(block.inside(), "notify_down").is_empty()
-    {
-        let why = "its script may have given up the VIP. If this only server is the old machine, replace the balancer by a `[[service]]` in the VIP's group";
-        draft.say(Weight::NoFailover, &server.place, &format!("the server {}", server.at), why);
     }
     Ok(balancer)
 }
