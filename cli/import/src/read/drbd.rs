@@ -178,7 +178,8 @@ fn resource(draft: &mut Draft, section: &Statement) {
     // Version 9 may have the addresses in `connection` sections.
     let connected = options(section, "host");
     let host = |on: &Statement| {
-        let named = connected.iter().copied().filter(|host| host.peek(1) == on.peek(1));
+        let named =
+            connected.iter().copied().filter(|host| host.peek(1).eq_ignore_ascii_case(on.peek(1)));
         (on.take(1).to_owned(), options(on, "address").into_iter().chain(named).find_map(address))
     };
     let new = Resource {
