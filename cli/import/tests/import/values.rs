@@ -6,6 +6,7 @@ use std::path::Path;
 use kodo_import::{Imported, Known, Source, import};
 
 use super::samples::{ours, sources};
+use super::{Files, has, words_of};
 
 /// The values that change nothing: the end of the file's name, `KEY` or `KEY=WORD`, and the reason.
 const NEEDLESS: &[(&str, &str, &str)] = &[
@@ -257,4 +258,28 @@ fn an_unknown_setting_is_reported_wherever_it_stands() {
         }
     }
     assert!(silent.is_empty(), "no note for a setting after:\n{}", silent.join("\n"));
+}
+
+#[test]
+fn settings_that_no_sample_has_are_used() {
+    let pound = "ListenHTTP\n Address 10.7.0.9\n MaxURI 3000\n MaxRequest 4096\n Service\n Backend\n \
+        Address 10.7.0.21\n Port 80\n End\n End\nEnd\n";
+    let ldirectord = "virtual=10.7.0.9:80\n real=10.7.0.21:80 gate\n servicename=shop\n checkport=81\n \
+        failurecount=7\n negotiatetimeout=8\n";
+    let checks = "virtual_server 10.7.0.9 443 {\n real_server 10.7.1.21 443 {\n SSL_GET {\n }\n }\n \
+        real_server 10.7.1.22 443 {\n MISC_CHECK {\n }\n misc_timeout 8\n }\n}\n";
+    let members = "totem {\n interface {\n member {\n memberaddr: 10.7.0.2\n }\n }\n}\n";
+    let crm = "node a\nnode b\nprimitive ip IPaddr2 params ip=10.7.0.9 cidr_netmask=24\n";
+    let cases: [(Files<'_>, &[&str]); 4] = [
+        (&[("pound.cfg", pound)], &["max_url = 3000", "max_body = \"4K\""]),
+        (
+            &[("ldirectord.cf", ldirectord)],
+            &["name = \"shop\"", "port = 81", "fall = 7", "timeout = \"8s\""],
+        ),
+        (&[("keepalived.conf", checks)], &["kind = \"https\"", "timeout = \"8s\""]),
+        (&[("corosync.conf", members), ("crm.txt", crm)], &["\"10.7.0.2/24\""]),
+    ];
+    for (files, keys) in cases {
+        has(&words_of(files), keys);
+    }
 }
