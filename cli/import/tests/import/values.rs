@@ -283,3 +283,18 @@ fn settings_that_no_sample_has_are_used() {
         has(&words_of(files), keys);
     }
 }
+
+#[test]
+fn rare_settings_of_piranha_and_pound_are_used() {
+    let piranha = "service = lvs\nprimary = 10.7.0.2\nbackup = 10.7.0.3\nheartbeat_port = 1539\n\
+        nat_router = 10.7.1.1 eth1\nnat_nmask = 255.255.255.128\nvirtual web {\n address = 10.7.0.9 eth0\n \
+        server one {\n address = 10.7.1.21\n }\n}\n";
+    has(&words_of(&[("lvs.cf", piranha)]), &["udp_port = 1539", "\"10.7.1.1/25\""]);
+    let pound = "ListenHTTP\n Address 10.7.0.9\n SetHeader \"X-In: 1\"\n DeleteHeader \"X-Old\"\n \
+        Rewrite response\n SetHeader \"X-Out: 2\"\n End\n Service\n Backend\n Address 10.7.0.21\n Port 80\n \
+        End\n End\nEnd\n";
+    has(
+        &words_of(&[("pound.cfg", pound)]),
+        &["set_headers = { X-In", "remove_headers = [\"X-Old\"]", "set_response_headers = { X-Out"],
+    );
+}
