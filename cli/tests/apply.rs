@@ -11,7 +11,7 @@ use kodo_config::files::{Digests, Listing};
 use kodo_config::{Bundle, Cluster, Update, secrets};
 use kodo_sealed::manifest::{AnyUpdate, Manifest};
 use kodo_sealed::transfer::{self, Message, Range, Trial};
-use kodo_tests_mock::{self as mock, Request, Response};
+use kodo_tests_support::mock::{self as mock, Request, Response};
 
 /// A node that compares, stages and activates files like a real one, and does nothing else.
 #[derive(Clone)]

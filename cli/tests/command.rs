@@ -5,7 +5,7 @@ use std::process::{Command, Output, Stdio};
 use std::sync::mpsc;
 use std::time::Duration;
 
-use kodo_tests_mock::{self as mock, Request, Response};
+use kodo_tests_support::mock::{self as mock, Request, Response};
 
 const TOKEN: &str = "kodo-test-token";
 

@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::{Command, Stdio};
 use std::sync::mpsc;
 
-use kodo_tests_mock::{self as mock, Response};
+use kodo_tests_support::mock::{self as mock, Response};
 use tempfile::TempDir;
 
 const DONE: &str = r#"{"nodes": 2, "of": 2, "forgotten_by": ""}"#;

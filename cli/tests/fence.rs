@@ -6,7 +6,7 @@ use std::process::{Command, Output, Stdio};
 
 use serde_json::{Value, json};
 
-#[path = "../../init/fence/tests/simulator.rs"]
+#[path = "../../init/servers/fence/tests/simulator.rs"]
 mod simulator;
 use simulator::{Machine, PASSWORD, Simulator};
 
@@ -17,7 +17,7 @@ fn cluster_file(directory: &Path, simulator: &Simulator, password: &str) {
          password_file = \"bmc.password\"\ntimeout = \"10s\"\n",
         simulator.device().address.port()
     );
-    let pair = include_str!("../../init/config/tests/cases/pair.toml");
+    let pair = include_str!("../../init/formats/config/tests/cases/pair.toml");
     let line = "device = \"ttyS1\"\n";
     let text = pair.replacen(line, &format!("{line}{controller}"), 1);
     fs::write(directory.join("cluster.toml"), text).unwrap();

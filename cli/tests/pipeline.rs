@@ -65,7 +65,7 @@ fn independent_validator_accepts_every_example_and_rejects_mistakes() {
         .status()
         .is_ok_and(|status| status.success())
     {
-        return kodo_tests_skip::skip("needs python3-jsonschema");
+        return kodo_tests_support::skip::skip("needs python3-jsonschema");
     }
     let home = tempfile::tempdir().unwrap();
     let schema = home.path().join("schema.json");

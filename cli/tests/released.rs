@@ -2,8 +2,8 @@
 
 use std::process::Command;
 
-use kodo_tests_mock::{self as mock, Response};
 use kodo_tests_released::Exchange;
+use kodo_tests_support::mock::{self as mock, Response};
 
 /// A node that gives the last recorded answer to the same request, or else to its route.
 fn node(exchanges: Vec<Exchange>) -> String {

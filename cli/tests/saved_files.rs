@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::process::{Command, Stdio};
 
-use kodo_tests_mock::{self as mock};
+use kodo_tests_support::mock::{self as mock};
 
 const KEY: &str = "0f1e2d3c4b5a69788796a5b4c3d2e1f0123456789abcdef0fedcba9876543210";
 const FENCE: &str = "[[node.fence]]\nkind = \"ipmi\"\naddress = \"192.168.0.201\"\nuser = \"power\"\n\

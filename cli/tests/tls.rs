@@ -4,7 +4,7 @@ use std::fs;
 use std::io::{BufRead as _, BufReader};
 use std::process::{Command, Stdio};
 
-use kodo_tests_mock::{self as mock, Response};
+use kodo_tests_support::mock::{self as mock, Response};
 use tempfile::TempDir;
 
 struct Site(TempDir);

@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 
 use itertools::iproduct;
 use kodo_host_tools::lab_token::Registration;
-use kodo_tests_mock::{Request, Response};
+use kodo_tests_support::mock::{Request, Response};
 
 const NODE: &str = "192.168.0.18";
 const VIP: &str = "192.168.0.33";
@@ -113,7 +113,7 @@ const KINDS: [&str; 13] = [
 #[test]
 #[ignore = "needs root"]
 fn token_travels_by_http_only_where_the_owner_chose_it() {
-    if !kodo_tests_skip::require_root() {
+    if !kodo_tests_support::skip::require_root() {
         return;
     }
     kodo_sys::process::new_network().unwrap();

@@ -7,7 +7,7 @@ use std::sync::{Arc, Mutex};
 use kodo_engine::Key;
 use kodo_sealed::member_token;
 use kodo_sealed::slot::{Label, PAGE, PLACE, Uploads, open, signer};
-use kodo_tests_mock::{self as mock, Response};
+use kodo_tests_support::mock::{self as mock, Response};
 use serde_json::{Value, json};
 
 const NEW: &str = "00000000000000bb";

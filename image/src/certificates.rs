@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use kodo_config::cluster::{Cluster, NicRole, Node};
 use kodo_config::cluster::{Tls, TlsMode};
-use kodo_tls::{Authority, Identity, Validity};
+use kodo_transport::tls::{Authority, Identity, Validity};
 use rustls::CertificateError::{NotValidForNameContext, UnknownIssuer};
 
 use crate::error::{Error, Result};

@@ -501,9 +501,12 @@ mod tests {
         let page = format!(
             "# Drivers\n\nA driver that was never booted is only known to load. kodo's network boot files have the drivers of `kodo.img`.\n\
              [Hardware](../deploy/hardware.md) covers watchdogs, firmware and further modules.\n{}",
-            kodo_tests_reference::table(["driver", "devices", "included in", "booted"], rows)
+            kodo_tests_support::reference::table(
+                ["driver", "devices", "included in", "booted"],
+                rows
+            )
         );
-        kodo_tests_reference::assert_current("drivers.md", &page);
+        kodo_tests_support::reference::assert_current("drivers.md", &page);
     }
 
     #[test]

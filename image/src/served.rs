@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use kodo_config::cluster::{Cluster, NicRole, Node, Proxy, Service};
 use kodo_config::files::{File, Listing};
 use kodo_config::haproxy;
-use kodo_tls::Identity;
+use kodo_transport::tls::Identity;
 
 use crate::error::{Error, Result};
 use crate::secrets::{Secrets, is_published};
@@ -214,7 +214,9 @@ fn authorities(path: &Path) -> Result<String> {
     let refusal = || {
         Error::file("use", path, &"it has no certificate in PEM format").next("correct `ca_file`")
     };
-    Some(kodo_tls::certificates_as_pem(&text)).filter(|pem| !pem.is_empty()).ok_or_else(refusal)
+    Some(kodo_transport::tls::certificates_as_pem(&text))
+        .filter(|pem| !pem.is_empty())
+        .ok_or_else(refusal)
 }
 
 /// The initial versions of the HAProxy files that the node's proxy helper rewrites at run time.

@@ -320,7 +320,7 @@ fn all_pairs_meet(suite: &str) {
                     .iter()
                     .any(|why| OF_THE_HOST.iter().any(|words| why.contains(words))) =>
             {
-                return kodo_tests_skip::skip(&untested[0]);
+                return kodo_tests_support::skip::skip(&untested[0]);
             }
             Ok(untested) => {
                 assert_eq!(untested, [""; 0], "{text}");

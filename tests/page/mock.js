@@ -7,7 +7,7 @@ import { createServer } from 'node:http';
 import { extname } from 'node:path';
 import { json } from 'node:stream/consumers';
 
-const SOURCES = new URL('../../init/admin/src/', import.meta.url);
+const SOURCES = new URL('../../init/servers/admin/src/', import.meta.url);
 const PAGE = new URL('page/', SOURCES);
 /** @type {Record<string, string>} */
 const TYPES = { '.html': 'text/html', '.css': 'text/css', '.js': 'text/javascript' };
@@ -18,7 +18,7 @@ function contentPolicy() {
   const sources = readdirSync(SOURCES, { recursive: true, encoding: 'utf8' }).filter((name) => name.endsWith('.rs'));
   const code = sources.map((name) => readFileSync(new URL(name, SOURCES), 'utf8')).join();
   const policy = /"(default-src [^"]+script-src[^"]+)"/.exec(code)?.[1];
-  assert(policy, 'init/admin/src has no string that begins with default-src');
+  assert(policy, 'init/servers/admin/src has no string that begins with default-src');
   return policy.replace(/\\\n\s*/g, '');
 }
 

@@ -1,4 +1,4 @@
-// The JSON of init/api as far as the page reads it, and the types that its modules share.
+// The JSON of init/formats/api as far as the page reads it, and the types that its modules share.
 
 declare namespace Api {
   interface Answers {

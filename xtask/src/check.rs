@@ -27,7 +27,7 @@ fn crates_of<'p>(root: &Path, path: &'p str) -> Vec<&'p str> {
     match directories.find(|directory| root.join(directory).join("Cargo.toml").exists()) {
         Some(directory) => vec![directory],
         // These test the manual's keys and links.
-        None if path.ends_with(".md") => vec!["cli", "init/config", "xtask"],
+        None if path.ends_with(".md") => vec!["cli", "init/formats/config", "xtask"],
         None => vec!["xtask"],
     }
 }
@@ -100,6 +100,6 @@ mod tests {
         let crates = |path| crates_of(&workspace(), path);
         assert_eq!(crates("cli/import/src/lib.rs"), ["cli/import"]);
         assert_eq!(crates("cli/src/removed.rs"), ["cli"]);
-        assert_eq!(crates("docs/configure/filter.md"), ["cli", "init/config", "xtask"]);
+        assert_eq!(crates("docs/configure/filter.md"), ["cli", "init/formats/config", "xtask"]);
     }
 }

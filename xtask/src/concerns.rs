@@ -55,9 +55,9 @@ mod tests {
     #[test]
     fn change_of_a_source_or_of_a_scenario_names_its_modules() {
         let of = |path: &str| of(&[path.to_owned()].into()).unwrap();
-        assert!(of("init/worker/src/helpers/volume/mirror/drbd.rs").contains("volumes::"));
+        assert!(of("init/programs/worker/src/helpers/volume/mirror/drbd.rs").contains("volumes::"));
         assert_eq!(of("tests/lab/tests/scenarios/time.rs"), ["time::".to_owned()].into());
-        assert!(of("init/worker/src/helpers/volume/format/tests.rs").is_empty());
+        assert!(of("init/programs/worker/src/helpers/volume/format/tests.rs").is_empty());
         assert!(of("README.md").is_empty());
     }
 }

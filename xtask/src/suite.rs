@@ -75,7 +75,10 @@ impl Suite {
 pub(crate) fn run(mut command: Command, label: Option<&str>) -> Result<Tally> {
     let skips = tempfile::NamedTempFile::new()?;
     let (printed, writer) = std::io::pipe()?;
-    command.env(kodo_tests_skip::REPORT, skips.path()).stdout(writer.try_clone()?).stderr(writer);
+    command
+        .env(kodo_tests_support::skip::REPORT, skips.path())
+        .stdout(writer.try_clone()?)
+        .stderr(writer);
     let mut child = command.spawn()?;
     // It holds the pipe open.
     drop(command);

@@ -5,170 +5,39 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-/// The crates of this workspace that each crate may import. Dev-dependencies are not checked.
-const MAY_IMPORT: &[(&str, &[&str])] = &[
-    ("kodo-engine", &[]),
-    ("kodo-resource", &[]),
-    ("kodo-netstack", &[]),
-    ("kodo-node", &["kodo-engine", "kodo-resource", "kodo-netstack"]),
-    ("kodo-settings", &["kodo-engine", "kodo-netstack"]),
-    ("kodo-sealed", &["kodo-engine", "kodo-settings", "kodo-api"]),
-    (
-        "kodo-processes",
-        &["kodo-engine", "kodo-node", "kodo-settings", "kodo-api", "kodo-sys", "kodo-channel"],
-    ),
-    (
-        "kodo-pid1",
-        &[
-            "kodo-engine",
-            "kodo-netstack",
-            "kodo-node",
-            "kodo-settings",
-            "kodo-api",
-            "kodo-sys",
-            "kodo-channel",
-            "kodo-processes",
-        ],
-    ),
-    ("kodo-http", &[]),
-    ("kodo-partitions", &[]),
-    (
-        "kodo-config",
-        &[
-            "kodo-config-derive",
-            "kodo-settings",
-            "kodo-sealed",
-            "kodo-engine",
-            "kodo-resource",
-            "kodo-netstack",
-            "kodo-node",
-        ],
-    ),
-    ("kodo-sys", &[]),
-    ("kodo-api", &["kodo-engine", "kodo-node"]),
-    ("kodo-tls", &[]),
-    ("kodo-sync", &["kodo-sealed", "kodo-settings"]),
-    ("kodo-fence", &["kodo-settings", "kodo-http", "kodo-tls"]),
-    (
-        "kodo-admin",
-        &[
-            "kodo-settings",
-            "kodo-sealed",
-            "kodo-http",
-            "kodo-processes",
-            "kodo-engine",
-            "kodo-node",
-            "kodo-config",
-            "kodo-api",
-            "kodo-sys",
-            "kodo-channel",
-            "kodo-probe",
-            "kodo-simulation",
-            "kodo-tls",
-        ],
-    ),
-    ("kodo-simulation", &["kodo-engine", "kodo-config", "kodo-api"]),
-    ("kodo-channel", &["kodo-sys"]),
-    (
-        "kodo-probe",
-        &["kodo-node", "kodo-settings", "kodo-processes", "kodo-channel", "kodo-tls", "kodo-sys"],
-    ),
-    (
-        "kodo-notify",
-        &[
-            "kodo-settings",
-            "kodo-processes",
-            "kodo-http",
-            "kodo-tls",
-            "kodo-api",
-            "kodo-sys",
-            "kodo-channel",
-        ],
-    ),
-    (
-        "kodo-acme",
-        &[
-            "kodo-engine",
-            "kodo-settings",
-            "kodo-processes",
-            "kodo-sealed",
-            "kodo-http",
-            "kodo-tls",
-            "kodo-api",
-            "kodo-sys",
-            "kodo-channel",
-        ],
-    ),
-    ("kodo-web-server", &[]),
-    ("kodo-boot-server", &["kodo-web-server"]),
-    (
-        "kodo-worker",
-        &[
-            "kodo-partitions",
-            "kodo-settings",
-            "kodo-sealed",
-            "kodo-channel",
-            "kodo-processes",
-            "kodo-engine",
-            "kodo-netstack",
-            "kodo-node",
-            "kodo-config",
-            "kodo-sys",
-            "kodo-api",
-            "kodo-admin",
-            "kodo-sync",
-            "kodo-fence",
-            "kodo-probe",
-            "kodo-web-server",
-            "kodo-boot-server",
-        ],
-    ),
-    (
-        "kodo",
-        &[
-            "kodo-partitions",
-            "kodo-sealed",
-            "kodo-engine",
-            "kodo-netstack",
-            "kodo-config",
-            "kodo-import",
-            "kodo-settings",
-            "kodo-api",
-            "kodo-fence",
-            "kodo-boot-server",
-            "kodo-sys",
-            "kodo-image",
-            "kodo-host-tools",
-            "kodo-simulation",
-            "kodo-tls",
-        ],
-    ),
-    ("kodo-host-tools", &["kodo-config", "kodo-image", "kodo-program", "kodo-qemu"]),
-    ("kodo-program", &[]),
-    (
-        "kodo-import",
-        &["kodo-engine", "kodo-netstack", "kodo-node", "kodo-config", "kodo-simulation"],
-    ),
-    ("kodo-packing", &[]),
-    (
-        "kodo-image",
-        &[
-            "kodo-partitions",
-            "kodo-settings",
-            "kodo-sealed",
-            "kodo-config",
-            "kodo-packing",
-            "kodo-program",
-            "kodo-sys",
-            "kodo-tls",
-        ],
-    ),
-    ("kodo-qemu", &[]),
-    ("xtask", &["kodo-program", "kodo-tests-skip"]),
+/// The layers, from the bottom. A crate imports only from its own layer and from those below it.
+/// Dependencies of tests and of build scripts are not checked.
+const LAYERS: &[&str] = &[
+    "netstack",
+    "init/core",
+    "init/formats",
+    "init/system",
+    "init/servers",
+    "image",
+    "qemu",
+    "cli",
+    "tests",
+    "xtask",
+];
+
+/// The programs of a node stand on `init/servers`, and no crate imports them.
+const PROGRAMS: &str = "init/programs";
+
+/// Crates that may import less than their layer allows: only these.
+const NARROWER: &[(&str, &[&str])] = &[
+    // The decisions know nothing of each other. Only `node` joins them.
+    ("init/core/engine", &[]),
+    ("init/core/resource", &[]),
+    // All `unsafe` can be reviewed in isolation.
+    ("init/system/sys", &[]),
+    // The lab treats nodes as black boxes.
+    ("qemu", &[]),
+    // `cargo xtask` starts without compiling the product.
+    ("xtask", &["image/program", "tests/support"]),
 ];
 
 /// Crates that make decisions: no std, no clock, no I/O, no allocation.
-const NO_STD: &[&str] = &["init/engine", "init/resource", "init/node", "netstack"];
+const NO_STD: &[&str] = &["init/core/engine", "init/core/resource", "init/core/node", "netstack"];
 
 /// The allowed entries at the top, besides dot files and documents.
 const TOP: &[&str] = &[
@@ -211,33 +80,42 @@ fn files(beginning: &str, end: &str) -> Vec<PathBuf> {
         .collect()
 }
 
+/// Whether the crate in the directory `importer` may import the one in `imported`.
+fn may_import(importer: &Path, imported: &Path) -> bool {
+    if let Some((_, allowed)) = NARROWER.iter().find(|(name, _)| importer == Path::new(name)) {
+        return allowed.iter().any(|name| imported == Path::new(name));
+    }
+    let layer = |directory: &Path| {
+        let layer = LAYERS.iter().position(|layer| directory.starts_with(layer));
+        layer.unwrap_or_else(|| panic!("{} is in no layer", directory.display()))
+    };
+    let importer =
+        if importer.starts_with(PROGRAMS) { Path::new("init/servers") } else { importer };
+    !imported.starts_with(PROGRAMS) && layer(imported) <= layer(importer)
+}
+
 #[test]
-fn crates_import_only_what_the_house_allows() {
+fn crates_import_only_from_their_layer_and_below() {
     let json = output("cargo", &["metadata", "--format-version=1", "--no-deps", "--offline"]);
     let metadata: serde_json::Value = serde_json::from_str(&json).expect("JSON");
-    let rules: BTreeMap<_, BTreeSet<_>> = MAY_IMPORT
-        .iter()
-        .map(|(name, allowed)| (*name, allowed.iter().copied().collect()))
-        .collect();
+    let relative = |path: &str| Path::new(path).strip_prefix(root()).expect("a member").to_owned();
     let mut checked = 0;
     for package in metadata["packages"].as_array().expect("packages") {
-        let name = package["name"].as_str().expect("name");
-        let Some(allowed) = rules.get(name) else {
-            continue;
-        };
-        checked += 1;
-        for dependency in package["dependencies"].as_array().expect("dependencies") {
-            let on = dependency["name"].as_str().expect("name");
-            let of_the_house = dependency["path"].is_string();
-            if of_the_house && dependency["kind"].is_null() {
-                assert!(
-                    allowed.contains(on),
-                    "{name} must not import {on}: see MAY_IMPORT and ARCHITECTURE.md"
-                );
-            }
+        let manifest = relative(package["manifest_path"].as_str().expect("a path"));
+        let importer = manifest.parent().expect("a directory");
+        let dependencies = package["dependencies"].as_array().expect("dependencies");
+        let linked = dependencies.iter().filter(|dependency| dependency["kind"].is_null());
+        for imported in linked.filter_map(|dependency| dependency["path"].as_str()).map(relative) {
+            assert!(
+                may_import(importer, &imported),
+                "{} must not import {}: see ARCHITECTURE.md",
+                importer.display(),
+                imported.display()
+            );
+            checked += 1;
         }
     }
-    assert_eq!(checked, rules.len(), "every crate with a rule exists");
+    assert!(checked > 100, "only {checked} imports were found");
 }
 
 /// The crates that are linked into a program.
@@ -348,7 +226,8 @@ fn deciding_crates_are_no_std_and_read_no_clock() {
             let shipped = text.split("#[cfg(test)]").next().expect("a first part");
             for word in ["extern crate std", "extern crate alloc", "Instant::now", "cfg(feature"] {
                 // For its status only, as `no_allocation.rs` shows.
-                let is_allowed = word.ends_with("alloc") && file.ends_with("init/node/src/lib.rs");
+                let is_allowed =
+                    word.ends_with("alloc") && file.ends_with("init/core/node/src/lib.rs");
                 assert!(
                     is_allowed || !shipped.contains(word),
                     "{}: {word} outside tests",
@@ -363,7 +242,7 @@ fn deciding_crates_are_no_std_and_read_no_clock() {
 /// it.
 #[test]
 fn the_engine_names_no_kind_of_resource() {
-    let files = files("init/engine/src", ".rs");
+    let files = files("init/core/engine/src", ".rs");
     assert!(!files.is_empty());
     for file in files {
         let text = std::fs::read_to_string(root().join(&file)).expect("source");
@@ -379,7 +258,8 @@ fn the_engine_names_no_kind_of_resource() {
 fn unsafe_lives_in_sys_only() {
     // Tests may need a counting allocator. They do not ship, and must allow `unsafe` explicitly.
     let allowed = |file: &Path| {
-        file.starts_with("init/sys") || file.components().any(|part| part.as_os_str() == "tests")
+        file.starts_with("init/system/sys")
+            || file.components().any(|part| part.as_os_str() == "tests")
     };
     for file in files("", ".rs").into_iter().filter(|file| !allowed(file)) {
         let text = std::fs::read_to_string(root().join(&file)).expect("source");
@@ -389,7 +269,7 @@ fn unsafe_lives_in_sys_only() {
                 !code.contains("unsafe {")
                     && !code.contains("unsafe fn")
                     && !code.contains("allow(unsafe_code)"),
-                "{}:{}: unsafe outside init/sys",
+                "{}:{}: unsafe outside init/system/sys",
                 file.display(),
                 at + 1
             );
@@ -459,7 +339,7 @@ fn no_import_circle_spans_two_commands() {
     for file in files("cli/src", ".rs") {
         let source = std::fs::read_to_string(root().join(&file)).expect("source");
         let path = file.with_extension("").display().to_string();
-        match Vec::from_iter(path.trim_end_matches("/mod").split('/').skip(2))[..] {
+        match Vec::from_iter(path.split('/').skip(2))[..] {
             ["main" | "cli" | "dispatch", ..] => continue,
             ["commands", command, ref inner @ ..] => {
                 let others = imported_commands(&source, inner.len() + 1)

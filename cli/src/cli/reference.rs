@@ -36,5 +36,5 @@ fn reference_of_commands_is_current() {
             describe(&mut page, "kodo", kodo.find_subcommand(name).unwrap());
         }
     }
-    kodo_tests_reference::assert_current("commands.md", &page);
+    kodo_tests_support::reference::assert_current("commands.md", &page);
 }

@@ -288,7 +288,7 @@ impl Access {
                 )
             };
             let pem = kodo_config::text::read(file).map_err(|why| refused(&why))?;
-            let authority = kodo_tls::Authority::read(&pem);
+            let authority = kodo_transport::tls::Authority::read(&pem);
             let authority =
                 authority.ok_or_else(|| refused(&"it has no certificate in PEM format"))?;
             authority.client().map(Arc::new).map_err(|why| refused(&why))

@@ -10,7 +10,7 @@ use kodo_config::cluster::{Cidr, Node};
 use kodo_config::cluster::{Tls, TlsMode};
 use kodo_config::{Cluster, secrets};
 use kodo_sys::machine::random;
-use kodo_tls::{Authority, Identity, Permitted};
+use kodo_transport::tls::{Authority, Identity, Permitted};
 use rcgen::{
     BasicConstraints, CertificateParams, CidrSubnet, DnType, ExtendedKeyUsagePurpose,
     GeneralSubtree, IsCa, Issuer, KeyPair, KeyUsagePurpose, NameConstraints,

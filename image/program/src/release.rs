@@ -89,19 +89,19 @@ mod tests {
 
     #[test]
     fn the_build_depends_on_the_sources_only() {
-        let source = ("init/worker/src/a.rs", "one");
+        let source = ("init/programs/worker/src/a.rs", "one");
         let plain = release(&[source]);
         assert_eq!(
             plain,
             release(&[
                 source,
-                ("init/worker/tests/t.rs", ""),
+                ("init/programs/worker/tests/t.rs", ""),
                 ("cli/import/src/lib.rs", ""),
-                ("init/worker/src/a.rs~", "")
+                ("init/programs/worker/src/a.rs~", "")
             ])
         );
-        assert_ne!(plain, release(&[("init/worker/src/a.rs", "two")]));
-        assert_ne!(plain, release(&[("init/worker/src/b.rs", "one")]));
+        assert_ne!(plain, release(&[("init/programs/worker/src/a.rs", "two")]));
+        assert_ne!(plain, release(&[("init/programs/worker/src/b.rs", "one")]));
     }
 
     #[test]

@@ -146,7 +146,7 @@ mod tests {
     #[ignore = "needs user namespaces"]
     fn command_sees_a_node_and_cannot_reach_the_host() {
         if let Err(Failure::Untested(why)) = shell(":") {
-            return kodo_tests_skip::skip(&why);
+            return kodo_tests_support::skip::skip(&why);
         }
         let host = tempfile::tempdir().expect("a directory");
         let on_host = host.path().join("written");

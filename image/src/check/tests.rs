@@ -38,7 +38,7 @@ fn load(home: &Path, text: String) -> Plan {
 fn verdict(plan: &Plan, roots: &[root::Built]) -> Option<Result<Vec<String>, String>> {
     let verdict = run(plan, roots, None, &mut Silent).map_err(|error| error.to_string());
     if verdict.iter().flatten().any(|untested| untested.contains("user namespace")) {
-        kodo_tests_skip::skip("needs user namespaces");
+        kodo_tests_support::skip::skip("needs user namespaces");
         return None;
     }
     Some(verdict)
@@ -200,7 +200,7 @@ fn wrong_rule_for_nft_is_refused_with_its_line() {
     let place = format!("cluster.toml:{}: [[filter.allow]]", allowed.line);
     match helpers::check_ruleset(&plan, &helpers::root(&tools), "node1", &rules) {
         Err(Failure::Refused(error)) => assert!(error.to_string().contains(&place), "{error}"),
-        Err(Failure::Untested(why)) => kodo_tests_skip::skip(&why),
+        Err(Failure::Untested(why)) => kodo_tests_support::skip::skip(&why),
         Ok(remark) => panic!("accepted: {remark:?}"),
     }
 }

@@ -538,5 +538,4 @@ impl<R: Read> Read for Hashed<R> {
 }
 
 #[cfg(test)]
-#[path = "oci_tests.rs"]
 mod tests;

@@ -270,5 +270,4 @@ pub(crate) fn clean(bytes: &[u8]) -> Result<String, Refused> {
 }
 
 #[cfg(test)]
-#[path = "unpack_tests.rs"]
 pub(crate) mod tests;

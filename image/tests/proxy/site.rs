@@ -10,7 +10,7 @@ use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use kodo_config::Cluster;
-use kodo_tests_mock::{Request, Response};
+use kodo_tests_support::mock::{Request, Response};
 use tempfile::TempDir;
 
 const LAN: &str = "192.168.0.";

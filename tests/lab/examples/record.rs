@@ -10,8 +10,8 @@ use std::time::Duration;
 
 use kodo_qemu::{Boot, EtherType};
 use kodo_tests_lab::{Cluster, Desk, Story, TOKEN, send};
-use kodo_tests_mock::Response;
 use kodo_tests_released::{self as released, Area, Bytes, CHANGE, CLUSTER, Exchange, Release};
+use kodo_tests_support::mock::Response;
 
 const COMMANDS: [&str; 7] = [
     "status",
@@ -77,7 +77,7 @@ fn main() {
 /// Passes requests on to a node, and records them. Returns its address.
 fn proxy(story: &Story, node: String, recorded: Sender<Exchange>) -> String {
     let port = story.admin(&node).address().port();
-    let address = kodo_tests_mock::serve(move |request| {
+    let address = kodo_tests_support::mock::serve(move |request| {
         let (status, answer) = send(port, &request.head, &request.body)?;
         let response = Response::new(status, answer.clone());
         let body = Bytes::new(&request.body);

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use std::{fs, thread};
 
 use kodo_qemu::Lab;
-use kodo_tests_mock::{Request, Response};
+use kodo_tests_support::mock::{Request, Response};
 use rustls::{ServerConfig, ServerConnection, StreamOwned};
 use serde_json::json;
 

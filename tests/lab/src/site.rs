@@ -6,7 +6,7 @@ use std::process::Command;
 use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
-use kodo_tests_mock::{Request, Response};
+use kodo_tests_support::mock::{Request, Response};
 use rustix::net::sockopt::{Timeout, set_socket_timeout};
 use serde_json::Value;
 

@@ -60,7 +60,7 @@ pub fn installed() -> bool {
 pub fn has(file: &str, package: &str) -> bool {
     let exists = Path::new(file).exists();
     if !exists {
-        kodo_tests_skip::skip(&format!("needs Debian's {package}"));
+        kodo_tests_support::skip::skip(&format!("needs Debian's {package}"));
     }
     exists
 }

@@ -1,4 +1,4 @@
-//! The kernel's gate of one VIP, as `init/sys/src/gate/program.rs` describes it.
+//! The kernel's gate of one VIP, as `init/system/sys/src/gate/program.rs` describes it.
 //!
 //! All times are on the machine's own clock. Each request of the client is a new connection.
 

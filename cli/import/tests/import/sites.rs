@@ -155,7 +155,7 @@ fn obsolete_haproxy_syntax_is_rewritten_so_that_haproxy_starts() {
     };
     match accepts(old).zip(accepts(&new)) {
         Some(verdicts) => assert_eq!(verdicts, (false, true), "{new}"),
-        None => kodo_tests_skip::skip("needs HAProxy"),
+        None => kodo_tests_support::skip::skip("needs HAProxy"),
     }
 }
 

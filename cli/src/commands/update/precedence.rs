@@ -16,7 +16,7 @@ use kodo_sealed::history::describe;
 use kodo_sealed::manifest::{AnyUpdate, Manifest};
 use kodo_sealed::root::{self, Roots};
 use kodo_sys::machine::random;
-use kodo_tls::Validity;
+use kodo_transport::tls::Validity;
 
 use super::image::{CLUSTER_FILE, carried};
 use crate::cluster::client::Client;

@@ -18,7 +18,7 @@ impl Bench {
     /// An empty disk. `None` if `sgdisk` is missing.
     fn new() -> Option<Self> {
         if Command::new("sgdisk").arg("--version").output().is_err() {
-            kodo_tests_skip::skip("sgdisk is not installed");
+            kodo_tests_support::skip::skip("sgdisk is not installed");
             return None;
         }
         let bench = Self(tempfile::tempdir().unwrap());

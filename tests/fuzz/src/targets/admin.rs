@@ -39,7 +39,7 @@ pub const RELAY: Target = Target {
     run: run_relay,
     examples: datagrams,
     words: &[&[0x80], &[0xff, 0xff, 0xff, 0xff, 0x0f], &[0], &[31]],
-    longest: kodo_channel::DATAGRAM + 16,
+    longest: kodo_processes::channel::DATAGRAM + 16,
     inputs: 20_000,
 };
 
@@ -77,10 +77,11 @@ fn run_relay(bytes: &[u8]) {
 }
 
 fn datagram<T: for<'de> Deserialize<'de> + Serialize + PartialEq + core::fmt::Debug>(bytes: &[u8]) {
-    if let Ok(message) = kodo_channel::decode::<T>(bytes) {
-        let mut buffer = vec![0; kodo_channel::DATAGRAM];
-        let written = kodo_channel::encode(&message, &mut buffer).expect("it came from a datagram");
-        assert_eq!(kodo_channel::decode::<T>(written), Ok(message));
+    if let Ok(message) = kodo_processes::channel::decode::<T>(bytes) {
+        let mut buffer = vec![0; kodo_processes::channel::DATAGRAM];
+        let written = kodo_processes::channel::encode(&message, &mut buffer)
+            .expect("it came from a datagram");
+        assert_eq!(kodo_processes::channel::decode::<T>(written), Ok(message));
     }
 }
 
@@ -138,6 +139,6 @@ fn datagrams() -> Vec<Vec<u8>> {
 }
 
 fn written<T: Serialize>(message: &T) -> Vec<u8> {
-    let mut buffer = vec![0; kodo_channel::DATAGRAM];
-    kodo_channel::encode(message, &mut buffer).expect("it fits").to_vec()
+    let mut buffer = vec![0; kodo_processes::channel::DATAGRAM];
+    kodo_processes::channel::encode(message, &mut buffer).expect("it fits").to_vec()
 }

@@ -183,7 +183,7 @@ fn run_secrets(bytes: &[u8]) {
 
 /// The shipped example, and all valid and invalid files of the configuration's own tests.
 fn files() -> Vec<Vec<u8>> {
-    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../init/config/tests");
+    let tests = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../init/formats/config/tests");
     let mut paths: Vec<_> = ["good", "bad", "cases"]
         .iter()
         .flat_map(|kind| std::fs::read_dir(tests.join(kind)).expect("the configuration's tests"))

@@ -419,8 +419,11 @@ impl World {
 }
 
 fn fits(message: &FromNode) {
-    let mut buffer = vec![0; kodo_channel::DATAGRAM];
-    assert!(kodo_channel::encode(message, &mut buffer).is_ok(), "an answer that does not fit");
+    let mut buffer = vec![0; kodo_processes::channel::DATAGRAM];
+    assert!(
+        kodo_processes::channel::encode(message, &mut buffer).is_ok(),
+        "an answer that does not fit"
+    );
 }
 
 /// Changes one byte of a heartbeat's body, and signs the heartbeat again.

@@ -41,7 +41,7 @@ route = [{ server = [{ service = "web" }] }]
 #[ignore = "long"]
 fn certificates_are_issued_renewed_and_kept() {
     if let Some(reason) = hosts::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     let site = pebble::site();
     let story = Story::sized(SHOP, 256);
@@ -163,7 +163,7 @@ fn steal(site: &Site, authority: &Authority) -> String {
 #[ignore = "long"]
 fn certificate_is_replaced_on_command_after_a_revocation_and_by_a_rotation() {
     if let Some(reason) = hosts::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     let files = pebble::site();
     let key_file = format!("{AUTHORITY}.eab");

@@ -34,7 +34,7 @@ fn transfer(story: &Story, direction: &str, archive: &Path, options: &[&str]) ->
 #[test]
 #[ignore = "long"]
 fn volume_moves_to_a_new_cluster() {
-    if !kodo_tests_skip::require_root() {
+    if !kodo_tests_support::skip::require_root() {
         return;
     }
     let desk = tempfile::tempdir().expect("a directory");

@@ -139,7 +139,7 @@ fn own_servers(options: &mut Options) {
 /// A pair that is off, and a client on its outer LAN; `None` if the test must be skipped.
 fn dark(cluster: Cluster, servers: fn(&mut Options)) -> Option<(Story, Host)> {
     if let Some(reason) = hosts::obstacle() {
-        kodo_tests_skip::skip(reason);
+        kodo_tests_support::skip::skip(reason);
         return None;
     }
     let story = Story::dark_on(cluster, |options| {
@@ -261,7 +261,7 @@ fn connections_survive_failovers_by_nat_direct_routing_and_tunnel() {
 #[ignore = "long"]
 fn example_serves_curl_from_vsftpd_before_and_after_a_failover() {
     if Command::new("vsftpd").arg("-v").output().is_err() {
-        return kodo_tests_skip::skip("vsftpd is not installed");
+        return kodo_tests_support::skip::skip("vsftpd is not installed");
     }
     let Some((story, client)) =
         dark(DIRECTORS.with(&[("[watchdog]", "[filter]\n[watchdog]")]), |_| {})

@@ -136,7 +136,7 @@ fn boot(
 #[ignore = "boots machines, in CI"]
 fn uefi_through_ipxe() {
     if let Some(reason) = kodo_tests_lab::hosts::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     boot("ipxe", THROUGH_IPXE, &disk(alone(), "alone"), None);
 }

@@ -1,7 +1,7 @@
 //! A busy day: a service that is full or starved keeps its clients, and one that hangs among clients
 //! still fails over.
 //!
-//! Concerns: `svc/check` `svc/examiner` `svc/evidence` `init/probe/src` `resource/src/service`
+//! Concerns: `svc/check` `svc/examiner` `svc/evidence` `init/servers/probe/src` `resource/src/service`
 
 use std::net::Ipv4Addr;
 use std::process::Stdio;
@@ -90,7 +90,7 @@ impl Day {
     /// Boots the pair and overloads its service. `rest` then gets the pair and the clients' host.
     fn overloaded_then(&self, rest: impl FnOnce(&Story, &Host)) {
         if let Some(reason) = hosts::obstacle() {
-            return kodo_tests_skip::skip(reason);
+            return kodo_tests_support::skip::skip(reason);
         }
         let boot = sabotage::boot(self.cluster, self.service);
         let story = Story::dark_from(self.cluster, boot, |options| options.memory_mb = 448);
@@ -263,7 +263,7 @@ fn apache_by_its_ocf_agent() {
 #[ignore = "long"]
 fn cluster_file_is_applied_on_a_saturated_node() {
     if let Some(reason) = hosts::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     let cluster = PROXY.serving(&[]);
     let story = Story::sized(cluster, 384);

@@ -116,7 +116,7 @@ impl Shop {
 
     fn load(&self) -> Option<(Requests, Host)> {
         if let Some(why) = hosts::obstacle() {
-            kodo_tests_skip::skip(why);
+            kodo_tests_support::skip::skip(why);
             return None;
         }
         let host = Host::join(&self.story.lab, "lan", "crowd", &["192.168.0.51/24"]);

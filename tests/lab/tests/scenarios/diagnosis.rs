@@ -56,7 +56,7 @@ impl Site {
     /// Boots the pair, and applies TLS and a viewer's token.
     fn start(cluster: Cluster, memory_mb: u32) -> Option<Site> {
         if let Some(reason) = hosts::obstacle() {
-            kodo_tests_skip::skip(reason);
+            kodo_tests_support::skip::skip(reason);
             return None;
         }
         let story = Story::sized(cluster, memory_mb);

@@ -1,6 +1,6 @@
 //! Nodes that install themselves, and partition, replace, erase and repair their disks by command.
 //!
-//! Concerns: `helpers/storage` `helpers/whole_disk` `volume/repair` `volume/trim` `mirror/attachment` `init/partitions` `commands/disk`
+//! Concerns: `helpers/storage` `helpers/whole_disk` `volume/repair` `volume/trim` `mirror/attachment` `init/formats/partitions` `commands/disk`
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};

@@ -12,7 +12,7 @@ use kodo_tests_lab::{PAIR, Story, TOKEN, command};
 /// Runs the test, and does what it asks for. Returns its exit status, its errors and its report.
 fn drill_all(watchdog: Watchdog, options: &[&str]) -> Option<(Story, Option<i32>, String, String)> {
     if let Some(reason) = hosts::obstacle() {
-        kodo_tests_skip::skip(reason);
+        kodo_tests_support::skip::skip(reason);
         return None;
     }
     let story = Story::on(PAIR, |machines| {

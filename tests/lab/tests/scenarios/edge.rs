@@ -52,7 +52,7 @@ impl Office {
         image: fn(Cluster) -> Option<PathBuf>,
     ) -> Option<Office> {
         if let Some(reason) = hosts::obstacle() {
-            kodo_tests_skip::skip(reason);
+            kodo_tests_support::skip::skip(reason);
             return None;
         }
         let (site, cluster) = (pebble::site(), cluster(&text()));
@@ -201,7 +201,7 @@ members = ["web", "front"]
 #[ignore = "long"]
 fn loaded_gateway_is_updated_from_the_previous_release_and_back() {
     if let Some(reason) = router::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     let peer = "[[node]]\nbgp = [{ peer = \"192.168.0.254\", asn = 65000 }]";
     let text = || text().replace("[[node]]", peer) + ROUTED;

@@ -36,7 +36,7 @@ fn scan(host: &Host, address: &str) -> String {
 #[ignore = "long"]
 fn only_implied_ports_answer_and_no_change_locks_the_operator_out() {
     if let Some(reason) = hosts::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     let story = Story::dark_on(FILTERED, |options| {
         (options.memory_mb, options.probe.balanced, options.probe.every) =

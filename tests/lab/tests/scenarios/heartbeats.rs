@@ -26,7 +26,7 @@ const PROMPT: Cluster = PAIR.with(&[
 #[ignore = "long"]
 fn prompt_pair_under_load_stays_put_while_its_standby_boots() {
     if let Some(reason) = hosts::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     let story = Story::dark_on(PROMPT, |options| {
         (options.memory_mb, options.probe.every) = (256, Duration::from_millis(500));

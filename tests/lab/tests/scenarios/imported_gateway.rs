@@ -45,7 +45,7 @@ fn probes() -> Vec<Probe> {
 #[ignore = "long"]
 fn forwards_and_translates_as_the_old_rules_do() {
     if let Some(reason) = hosts::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     let (probes, rules) = (probes(), include_str!("../../sites/gateway/nftables.conf"));
     let mut expected = Bench::new(&LANS).try_rules("nft -f -", rules, &probes);

@@ -43,7 +43,7 @@ fn receive(stream: &TcpStream, pause: Duration) -> io::Result<String> {
 #[ignore = "long"]
 fn twenty_clients_upload_and_slowly_download_100_mb_each() {
     if let Some(reason) = hosts::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     let story =
         Story::dark_on(sites::import("uploads", "nginx.conf").0.serving(&[80]), |options| {

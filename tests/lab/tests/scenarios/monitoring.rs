@@ -1,6 +1,6 @@
 //! A site's monitoring, made of Debian's servers and clients on a host of the LAN.
 //!
-//! Concerns: `init/notify/src` `features/monitoring`
+//! Concerns: `init/programs/notify/src` `features/monitoring`
 
 use std::net::Ipv4Addr;
 use std::process::Command;
@@ -139,7 +139,7 @@ fn poll(host: &Host, site: &Site, node: &str) {
 #[ignore = "long"]
 fn power_loss_gives_one_alert_on_each_channel() {
     if let Some(why) = hosts::obstacle() {
-        return kodo_tests_skip::skip(why);
+        return kodo_tests_support::skip::skip(why);
     }
     if !installed()
         || !has("/usr/sbin/chronyd", "chrony")
@@ -231,7 +231,7 @@ fn forget_connections(host: &Host, site: &Site) {
 #[ignore = "long"]
 fn power_loss_passes_a_deleted_mailbox_and_a_forgotten_connection_and_is_resolved() {
     if let Some(why) = hosts::obstacle() {
-        return kodo_tests_skip::skip(why);
+        return kodo_tests_support::skip::skip(why);
     }
     if !installed() {
         return;

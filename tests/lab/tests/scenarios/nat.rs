@@ -77,7 +77,7 @@ fn survive(all: &[[TcpStream; 2]], what: &str) {
 impl Site {
     fn start() -> Option<Site> {
         if let Some(reason) = hosts::obstacle() {
-            kodo_tests_skip::skip(reason);
+            kodo_tests_support::skip::skip(reason);
             return None;
         }
         let story = Story::sized(GATEWAY, 160);

@@ -254,7 +254,7 @@ fn an_enrolled_machine_brings_its_key() {
 #[test]
 #[ignore = "long"]
 fn a_dhcp_server_on_each_network() {
-    if !kodo_tests_skip::require_root() {
+    if !kodo_tests_support::skip::require_root() {
         return;
     }
     let (build, machines) = build("two-servers");

@@ -186,7 +186,7 @@ fn a_services_output_displaces_no_event() {
 fn slow_connections_and_random_requests_delay_no_heartbeat() {
     const NODE: &str = "192.168.0.18:5580";
     if let Some(why) = obstacle() {
-        return kodo_tests_skip::skip(why);
+        return kodo_tests_support::skip::skip(why);
     }
     let story = Story::of(PAIR);
     let host = Host::join(&story.lab, "lan", "load", &["192.168.0.50/24"]);
@@ -252,7 +252,7 @@ fn slow_connections_and_random_requests_delay_no_heartbeat() {
 #[ignore = "boots machines, in CI"]
 fn pid_1_and_the_example_stay_small() {
     if Effort::from_environment() == Effort::Quick {
-        return kodo_tests_skip::skip("the quick build is larger");
+        return kodo_tests_support::skip::skip("the quick build is larger");
     }
     let program = Programs::checkout(Path::new(ROOT).canonicalize().expect("the checkout"))
         .node(&[kodo_program::INIT])(&mut Silent)

@@ -59,7 +59,7 @@ fn assert_firing(story: &Story, site: &Site, reasons: &[&str]) {
 #[ignore = "long"]
 fn dead_bmc_and_full_directory_page_until_they_are_repaired() {
     if let Some(why) = hosts::obstacle() {
-        return kodo_tests_skip::skip(why);
+        return kodo_tests_support::skip::skip(why);
     }
     if !installed() || !has("/usr/bin/curl", "curl") || !has("/usr/bin/promtool", "prometheus") {
         return;

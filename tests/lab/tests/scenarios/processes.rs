@@ -1,6 +1,6 @@
 //! Walks the table of processes: kills each one, stops each one, and sees the declared result.
 //!
-//! Concerns: `init/processes/src` `pid1/supervise`
+//! Concerns: `init/system/processes/src` `pid1/supervise`
 
 use std::sync::mpsc;
 use std::time::{Duration, Instant};
@@ -293,7 +293,7 @@ route = [{{ server = [{{ address = "10.1.0.21:7" }}] }}]
 #[ignore = "long"]
 fn each_killed_process_comes_back_and_no_connection_is_lost() {
     if let Some(reason) = router::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     let (site, cluster) = (pebble::site(), Cluster::from_text(gateway()).serving(&[]));
     let mut boot = sabotage::with_signaller(cluster);

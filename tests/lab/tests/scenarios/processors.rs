@@ -28,7 +28,7 @@ fn queues(story: &Story, node: &str, port: &str) -> Value {
 /// Floods the active node as fast as the host can send, and watches its heartbeats on the crossover.
 fn flood(processors: usize, steering: &Value) {
     if let Some(reason) = hosts::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     let story = Story::dark_on(PAIR, |options| {
         options.memory_mb = 192;

@@ -32,7 +32,7 @@ pub(super) const SHOP: Cluster = PROXY.with(&[ROUTE]);
 #[ignore = "long"]
 fn clients_keep_their_connections_in_a_reload_and_their_server_in_a_failover() {
     if let Some(reason) = hosts::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     let story = Story::dark_on(SHOP, |options| {
         options.memory_mb = 224;

@@ -30,7 +30,7 @@ server = [{ service = "web" }]
 #[ignore = "long"]
 fn rsyslog_gets_each_request_and_its_absence_delays_none() {
     if let Some(why) = hosts::obstacle() {
-        return kodo_tests_skip::skip(why);
+        return kodo_tests_support::skip::skip(why);
     }
     let cluster = PAIR
         .with(&[

@@ -1,6 +1,6 @@
 //! Pairs on disks that require TLS, operated from a host on their LAN: new keys and new addresses.
 //!
-//! Concerns: `commands/rotate` `api_certificates` `init/tls/src`
+//! Concerns: `commands/rotate` `api_certificates` `transport/src/tls`
 
 use std::io::{BufRead as _, BufReader};
 use std::path::{Path, PathBuf};
@@ -157,7 +157,7 @@ fn kodo(directory: &Path, words: &str) -> Command {
 #[ignore = "long"]
 fn interrupted_rotation_finishes_and_leaves_an_old_disk_worthless() {
     if let Some(why) = hosts::obstacle() {
-        return kodo_tests_skip::skip(why);
+        return kodo_tests_support::skip::skip(why);
     }
     let site = Site::new("rotation", WITNESS);
     let (story, [first, _]) = (&site.story, site.healthy(NODES));
@@ -214,7 +214,7 @@ fn interrupted_rotation_finishes_and_leaves_an_old_disk_worthless() {
 #[ignore = "long"]
 fn node_with_a_new_address_stays_reachable() {
     if let Some(why) = hosts::obstacle() {
-        return kodo_tests_skip::skip(why);
+        return kodo_tests_support::skip::skip(why);
     }
     let site = Site::new("new-address", PAIR);
     let (moved, began) = ("192.168.0.29", site.story.now());

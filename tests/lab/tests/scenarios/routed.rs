@@ -53,7 +53,7 @@ fn stale_router(story: &Story, switch: &str, own: &str, node: &str) -> (Running,
 #[ignore = "long"]
 fn vip_fails_over_between_racks() {
     if let Some(reason) = router::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     let cluster = PAIR.with([ROUTED, RACKS].concat().leak());
     let story =
@@ -158,7 +158,7 @@ fn vip_fails_over_between_racks() {
 #[ignore = "long"]
 fn session_that_never_comes_up_causes_an_alert_and_so_does_its_return() {
     if let Some(reason) = router::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     let cluster = PAIR.with([ROUTED, &[WEBHOOK]].concat().leak());
     let story = Story::dark_on(cluster, |options| options.memory_mb = 160);
@@ -218,7 +218,7 @@ server = [{ address = "192.168.0.21" }, { address = "192.168.0.22" }]
 #[ignore = "long"]
 fn active_directors_keep_300_connections_when_nodes_come_and_go() {
     if let Some(reason) = router::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     let site = Resizing::start([3, 4].map(directors), "ecmp", router::behind, |_| {});
     let (story, lab) = (&site.story, &site.story.lab);

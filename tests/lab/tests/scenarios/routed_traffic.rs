@@ -86,7 +86,7 @@ struct Site {
 impl Site {
     fn start(variants: &[Variant], start: impl FnOnce(&mut Router, &Story)) -> Option<Site> {
         if let Some(reason) = router::obstacle() {
-            kodo_tests_skip::skip(reason);
+            kodo_tests_support::skip::skip(reason);
             return None;
         }
         let variant = &*variants.concat().leak();

@@ -1,7 +1,7 @@
 //! Tries on a pair without TLS what `docs/reference/security-model.md` says that the LAN, tokens and the witness's
 //! key cannot do.
 //!
-//! Concerns: `admin/src/http` `init/sealed/src` `docs/reference/security-model`
+//! Concerns: `admin/src/http` `init/formats/sealed/src` `docs/reference/security-model`
 
 use std::process::Command;
 use std::time::Duration;

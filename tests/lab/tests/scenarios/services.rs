@@ -297,7 +297,7 @@ const TRIED: [&str; 30] = [
 #[test]
 #[ignore = "long"]
 fn an_intruder_that_nothing_holds_is_told() {
-    if !kodo_tests_skip::require_root() {
+    if !kodo_tests_support::skip::require_root() {
         return;
     }
     let own = env!("CARGO_BIN_EXE_rogue");

@@ -19,7 +19,7 @@ const VIP: [u8; 4] = [192, 168, 0, 33];
 #[ignore = "long"]
 fn nginx_with_tls() {
     if let Some(reason) = hosts::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     let (cluster, configuration) = sites::import("nginx", "nginx.conf");
     let cluster = cluster.serving(&[443]);

@@ -159,7 +159,7 @@ impl Soak<'_> {
 #[ignore = "long, under load"]
 fn pair_under_load_has_outages_and_alerts_only_for_its_faults() {
     if let Some(reason) = hosts::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     let seed = seed();
     let cluster = DIRECTORS.with(words(0)).serving(&[]);

@@ -1,6 +1,6 @@
 //! A service whose records are in a synced directory.
 //!
-//! Concerns: `init/sync/src` `volume/synced`
+//! Concerns: `init/servers/sync/src` `volume/synced`
 
 use kodo_qemu::Mark;
 use kodo_tests_lab::records::{MEMORY_MB, SOON, VOLUME, cluster};

@@ -58,7 +58,7 @@ fn with_pair(
     scenario: impl FnOnce(&Story, &Host, &Monitor, &mut dyn FnMut()),
 ) {
     if let Some(reason) = hosts::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     let story = Story::sized(cluster.serving(&[]), memory_mb);
     let client = Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24"]);

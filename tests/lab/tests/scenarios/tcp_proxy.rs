@@ -57,7 +57,7 @@ route = [{ server = [{ address = "192.168.0.41:143" }, { address = "192.168.0.42
 #[ignore = "long"]
 fn postgresql_the_proxy_protocol_and_a_drain() {
     if let Some(reason) = hosts::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     let story = sql::dark(DATABASE.with(PROXIES));
     let client = Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24"]);

@@ -31,7 +31,7 @@ fn is_right(story: &Story, note: &str, synchronized: bool) {
 #[ignore = "long"]
 fn server_that_is_an_hour_ahead_does_not_set_the_clock() {
     if let Some(why) = hosts::obstacle() {
-        return kodo_tests_skip::skip(why);
+        return kodo_tests_support::skip::skip(why);
     }
     if !installed() || !has("/usr/sbin/chronyd", "chrony") {
         return;

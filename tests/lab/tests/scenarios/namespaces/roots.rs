@@ -122,7 +122,7 @@ pub(super) fn start_here(dir: &Path, wanted: &root::Wanted, built: &root::Built)
 
 /// Runs a service until it answers. Returns the answer.
 fn serve(service: &str, prepare: impl FnOnce(&Path)) -> Option<String> {
-    if !kodo_tests_skip::require_root() {
+    if !kodo_tests_support::skip::require_root() {
         return None;
     }
     let dir = tempfile::tempdir().expect("a directory");
@@ -190,7 +190,7 @@ fn haproxy_serves() {
 /// Runs actions of an OCF agent one after the other, as the node does. Returns their output and
 /// exit codes.
 fn agent(service: &str, actions: &str) -> Option<String> {
-    if !kodo_tests_skip::require_root() {
+    if !kodo_tests_support::skip::require_root() {
         return None;
     }
     let dir = tempfile::tempdir().expect("a directory");
@@ -284,7 +284,7 @@ fn a_program_serves() {
 #[ignore = "needs root and apt"]
 fn a_container_image_serves() {
     if Command::new("umoci").arg("--version").output().is_err() {
-        kodo_tests_skip::skip("needs umoci");
+        kodo_tests_support::skip::skip("needs umoci");
         return;
     }
     let service = "oci = \"image.tar\"\nwritable = [\"/run/nginx\"]\n";

@@ -46,7 +46,7 @@ fn does_its_old_job(
     answer: impl Fn(&Host) -> Vec<u8> + Sync,
 ) {
     if let Some(reason) = hosts::obstacle() {
-        return kodo_tests_skip::skip(reason);
+        return kodo_tests_support::skip::skip(reason);
     }
     let (cluster, imported) = sites::import(program, configuration);
     // A namespace has this host's limit of open files, not that of a node.

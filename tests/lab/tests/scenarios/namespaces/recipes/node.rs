@@ -25,11 +25,11 @@ pub(crate) fn example(name: &str, client: &str) -> Option<(Wanted, Built)> {
 
 /// The same for any cluster file.
 pub(crate) fn root_of(file: &Path, client: &str) -> Option<(Wanted, Built)> {
-    if !kodo_tests_skip::require_root() {
+    if !kodo_tests_support::skip::require_root() {
         return None;
     }
     if Command::new(client).arg("--version").output().is_err() {
-        kodo_tests_skip::skip(&format!("this needs {client}"));
+        kodo_tests_support::skip::skip(&format!("this needs {client}"));
         return None;
     }
     let built = brought::build(file);

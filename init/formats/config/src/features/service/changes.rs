@@ -1,0 +1,308 @@
+//! The differences between the same service in two files, and the cost of each.
+
+use std::collections::BTreeMap;
+
+use kodo_settings::Secret;
+use kodo_settings::service::ProbeKind;
+
+use crate::cluster::{
+    Job, Layout, Origin, Probe, Recipe, Root, Seccomp, Service, ServiceKind, User,
+};
+use crate::shared::changes::{self, Named, Row, Takes, each, or_none, time, word};
+use crate::shared::size;
+
+impl Named for Service {
+    fn name(&self) -> &str {
+        &self.name
+    }
+
+    fn summary(&self) -> String {
+        match self.port {
+            _ if self.backup.is_some() => "a backup".to_owned(),
+            0 => "a worker".to_owned(),
+            port => format!("{} on port {port}", kind(&self.kind)),
+        }
+    }
+
+    /// Only an image can bring a root file system.
+    fn added(&self) -> Takes {
+        if self.kind.root().is_some() { Takes::Images } else { Takes::Nothing }
+    }
+
+    fn rows(&self, old: Option<&Self>) -> Vec<Row> {
+        let Service {
+            environment_file: _,
+            name: _,
+            kind: runs,
+            port,
+            other_ports,
+            open_files,
+            files,
+            promotable,
+            everywhere,
+            bounds,
+            stop_signal,
+            reload_signal,
+            probe,
+            start_timeout,
+            stop_timeout,
+            backoff_min,
+            backoff_max,
+            jobs,
+            restart_for_files,
+            start_early,
+            request_log,
+            private,
+            hashed: _,
+            proxies_of: _,
+            backup,
+        } = self;
+        let (live, restart, images) = (Takes::Nothing, Takes::Restart, Takes::Images);
+        let old_root = old.and_then(|old| old.kind.root());
+        let deploy = if self.is_deployable() { Takes::Deploy } else { restart };
+        // The image has the old files under the service's name.
+        let replaced = files.is_some() && old.is_some_and(|old| old.files.is_some());
+        let files_take = if replaced && !self.is_deployable() { images } else { deploy };
+        let files = files.as_ref().map(toml::Spanned::get_ref);
+        let mode = if *everywhere { "everywhere" } else { "with-group" };
+        let shared = |most: Option<String>| most.unwrap_or_else(|| "shared".to_owned());
+        let mut rows = vec![("kind", images, kind(runs).to_string())];
+        rows.extend(runs.root().into_iter().flat_map(|new_root| root(new_root, old_root)));
+        rows.extend([
+            ("port", deploy, port.to_string()),
+            (
+                "other_ports",
+                if *private || old.is_some_and(|old| old.has_low_port() != self.has_low_port()) {
+                    deploy
+                } else {
+                    live
+                },
+                changes::each(other_ports),
+            ),
+            ("private", deploy, private.to_string()),
+            ("restart_for_files", deploy, restart_for_files.to_string()),
+            ("request_log", deploy, request_log.to_string()),
+            ("open_files", deploy, or_none(open_files)),
+            ("files", files_take, or_none(&files)),
+            ("promotable", restart, promotable.to_string()),
+            ("mode", restart, mode.to_string()),
+            ("memory", live, shared(bounds.memory.map(size::show))),
+            ("pids", live, bounds.pids.to_string()),
+            ("cpu", live, shared(bounds.cpu.map(|cpu| cpu.to_string()))),
+            ("stop_signal", live, word(*stop_signal)),
+            ("reload_signal", live, or_none(&reload_signal.map(word))),
+        ]);
+        rows.extend(backup.iter().map(|source| ("volume", images, source.volume.clone())));
+        rows.extend(probe_rows(probe));
+        rows.extend([
+            ("start_timeout", live, time(*start_timeout)),
+            ("start_early", live, start_early.to_string()),
+            ("stop_timeout", live, time(*stop_timeout)),
+            ("backoff_min", live, time(*backoff_min)),
+            ("backoff_max", live, time(*backoff_max)),
+            ("job", live, each(jobs.iter().map(job))),
+        ]);
+        rows
+    }
+}
+
+fn job(job: &Job) -> String {
+    let Job { name, schedule, time_zone, command, timeout, max_age, begins_at_once: _ } = job;
+    let zone = time_zone.as_ref().map(|zone| format!(" in {}, {}", zone.name, zone.rule));
+    let schedule = format!("{schedule}{}", zone.unwrap_or_default());
+    let age = max_age.map(|age| format!(", max_age {}", time(age))).unwrap_or_default();
+    format!("{name} ({schedule}: {command:?} within {}{age})", time(*timeout))
+}
+
+fn kind(kind: &ServiceKind) -> &'static str {
+    match kind {
+        ServiceKind::Builtin => "builtin",
+        ServiceKind::Root(_) => "in its own root file system",
+    }
+}
+
+/// The settings of a health check, as rows to compare.
+fn probe_rows(probe: &Probe) -> [Row; 6] {
+    let Probe { kind, host, interval, timeout, rise, fall, busy_timeout } = probe;
+    let asks = match kind {
+        ProbeKind::Tcp => "a connection".to_owned(),
+        ProbeKind::Dns(name) => {
+            format!("a DNS query for {}", name.as_deref().unwrap_or("the root"))
+        }
+        ProbeKind::Http { secure, path, status, body } => {
+            let over = if *secure { " over TLS" } else { "" };
+            let status = status.map(|status| format!(" with status {status}"));
+            let body = body.as_ref().map(|body| format!(" that contains {body:?}"));
+            let host = host.as_ref().map(|host| format!(" of {host}"));
+            let rest = [host, status, body].into_iter().flatten().collect::<String>();
+            format!("the page {path}{over}{rest}")
+        }
+        ProbeKind::Exec(command) => each(command),
+        ProbeKind::Agent => "its agent".to_owned(),
+        ProbeKind::Process => "none".to_owned(),
+    };
+    let live = Takes::Nothing;
+    [
+        ("probe", live, asks),
+        ("probe interval", live, time(*interval)),
+        ("probe timeout", live, time(*timeout)),
+        ("probe rise", live, rise.to_string()),
+        ("probe fall", live, fall.to_string()),
+        ("probe busy_timeout", live, time(*busy_timeout)),
+    ]
+}
+
+/// The settings of a root, as rows to compare.
+fn root(root: &Root, old: Option<&Root>) -> Vec<Row> {
+    let Root {
+        origin,
+        recipe,
+        keep,
+        links,
+        agent,
+        files_at,
+        command,
+        arguments,
+        environment,
+        directory,
+        writable,
+        user,
+        seccomp,
+        before_start,
+        before_stop,
+        notifies,
+        check_arguments,
+        shared_memory,
+        document_root: _,
+        lacks_secrets: _,
+        check_lacks_hook: _,
+        layout: Layout { whole_packages, places, persistent, writable_size },
+    } = root;
+    let (deploy, images) = (Takes::Deploy, Takes::Images);
+    let origin = match origin.get_ref() {
+        Origin::Program(path) => format!("the program {path}"),
+        Origin::Debian(packages) => format!("Debian's {}", packages.join(", ")),
+        Origin::Oci(path) => format!("the container image {path}"),
+    };
+    let recipe = recipe.as_ref().map(|recipe| match recipe {
+        Recipe::Ready(name) | Recipe::Directory(name) => name,
+    });
+    let links = links.iter().map(|(from, to)| format!("{from} to {to}"));
+    let runs = agent.as_ref().map(|agent| format!("{}:{}", agent.provider, agent.kind));
+    let told = |root: &Root| root.agent.clone().map(|agent| agent.parameters).unwrap_or_default();
+    let user = user.as_ref().map(|user| match user {
+        User::Id(id) => id.to_string(),
+        User::Name(name) => name.clone(),
+    });
+    // Only the image contains the compiled profile.
+    let (filter_takes, filter) = match seccomp {
+        Seccomp::Common => (deploy, "common".to_owned()),
+        Seccomp::None => (deploy, "none".to_owned()),
+        Seccomp::Profile(path) => (images, format!("the profile {}", path.get_ref())),
+    };
+    let ready = if *notifies { "notify" } else { "probe" };
+    let parameters = variables(&told(root), old.map(told).as_ref());
+    let environment = variables(environment, old.map(|old| &old.environment));
+    vec![
+        ("origin", deploy, origin),
+        ("recipe", deploy, or_none(&recipe)),
+        ("keep", deploy, each(keep)),
+        ("links", deploy, each(links)),
+        ("ocf", deploy, or_none(&runs)),
+        ("parameters", deploy, parameters),
+        ("files_at", deploy, or_none(files_at)),
+        ("writable", deploy, each(writable)),
+        ("writable_size", deploy, or_none(&writable_size.map(size::show))),
+        ("shared_memory", deploy, or_none(&shared_memory.map(size::show))),
+        ("whole_packages", deploy, each(whole_packages)),
+        (
+            "places of files",
+            deploy,
+            each(places.iter().map(|(at, source)| format!("{at} from {source}"))),
+        ),
+        ("persistent", deploy, each(persistent.iter().map(|(from, to)| format!("{from} in {to}")))),
+        // The volume helper learns the owners of directories at boot.
+        ("user", images, or_none(&user)),
+        ("seccomp", filter_takes, filter),
+        ("command", deploy, or_none(command)),
+        ("arguments", deploy, or_none(&arguments.as_ref().map(each))),
+        ("check_arguments", Takes::Nothing, or_none(&check_arguments.as_ref().map(each))),
+        ("before_start", deploy, each(before_start)),
+        ("before_stop", deploy, each(before_stop)),
+        ("ready", deploy, ready.to_string()),
+        ("environment", deploy, environment),
+        ("directory", deploy, or_none(directory)),
+    ]
+}
+
+/// Names the variables without their values, which may be secret.
+fn variables(all: &BTreeMap<String, Secret>, old: Option<&BTreeMap<String, Secret>>) -> String {
+    let others = old.is_some_and(|old| old != all && old.keys().eq(all.keys()));
+    each(all.keys()) + if others { " with other values" } else { "" }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::cluster::Cluster;
+
+    const FILE: &str = include_str!("../../../../../../image/examples/web.toml");
+
+    fn service(words: &str) -> Service {
+        let (head, rest) = FILE.split_once("[[service]]").unwrap();
+        let (_, tail) = rest.split_once("[[vip]]").unwrap();
+        let text = format!("{head}[[service]]\nname = \"web\"\n{words}\n[[vip]]{tail}");
+        let cluster = Cluster::parse("web.toml", &text, &|_, _| Err("there is none".into()));
+        let cluster = cluster.unwrap_or_else(|items| panic!("{words}: {}", items[0]));
+        cluster.services[0].clone()
+    }
+
+    /// A node restarts a service if its hash changes. The list of changes must say the same.
+    #[test]
+    fn what_costs_a_restart_changes_the_hash_of_the_definition() {
+        let root = "debian = [\"a1\"]\ncommand = \"/bin/a\"";
+        let old = service(root);
+        for (word, restarts) in [
+            ("arguments = [\"-x\"]", true),
+            ("environment = { A = \"1\" }", true),
+            ("directory = \"/tmp\"", true),
+            ("writable = [\"/tmp\"]", true),
+            ("request_log = true", true),
+            ("private = true", true),
+            ("restart_for_files = true", true),
+            ("port = 81", true),
+            ("user = 33", true),
+            ("writable_size = \"1G\"", true),
+            ("shared_memory = \"1G\"", true),
+            ("whole_packages = [\"a1\"]", true),
+            ("files = { \"/site\" = \"site\" }", true),
+            ("job = [{ name = \"a\", schedule = \"@daily\", command = [\"a\"] }]", false),
+            ("seccomp = \"none\"", true),
+            ("keep = [\"/b\"]", true),
+            ("links = { \"/b\" = \"/a\" }", true),
+            ("ready = \"notify\"", true),
+            ("before_start = [\"/bin/b\"]", true),
+            ("before_stop = [\"/bin/b\"]", true),
+            ("files = \"site\"\nfiles_at = \"/site\"", true),
+            ("check_arguments = [\"-t\"]", false),
+            ("memory = \"64M\"", false),
+            ("pids = 64", false),
+            ("cpu = 50", false),
+            ("stop_signal = \"SIGQUIT\"", false),
+            ("reload_signal = \"SIGHUP\"", false),
+            ("start_timeout = \"20s\"", false),
+            ("start_early = true", false),
+            ("stop_timeout = \"4s\"", false),
+            ("backoff_min = \"1s\"", false),
+            ("backoff_max = \"50s\"", false),
+        ] {
+            let new = service(&format!("{root}\n{word}"));
+            let rows = old.rows(None).into_iter().zip(new.rows(Some(&old)));
+            let mut differ = rows.filter(|((.., was), (.., becomes))| was != becomes);
+            let told = differ.any(|(_, (_, takes, _))| takes > Takes::Nothing);
+            assert_eq!(told, restarts, "{word}");
+            assert_eq!(old.spec_hash(), new.spec_hash(), "its group goes on: {word}");
+            assert_eq!(old.start_hash() != new.start_hash(), restarts, "{word}");
+        }
+    }
+}

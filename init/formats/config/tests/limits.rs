@@ -1,0 +1,89 @@
+//! Files that no person writes. They must be refused quickly, and in few words.
+
+use std::time::Duration;
+
+use kodo_config::report::{Style, load, render};
+use kodo_config::{Cluster, Severity};
+
+const EXAMPLE: &str = include_str!("../../../../image/examples/web.toml");
+/// The limit of processor time, for unoptimised code.
+const SOON: Duration = Duration::from_secs(5);
+/// The length limit for all messages: a few screens.
+const MUCH: usize = 40_000;
+
+/// The processor time of this thread. Other work on the machine does not count.
+fn spent() -> Duration {
+    let counters = std::fs::read_to_string("/proc/thread-self/schedstat").unwrap();
+    Duration::from_nanos(counters.split(' ').next().unwrap().parse().unwrap())
+}
+
+#[test]
+fn thousands_of_mistakes_are_told_soon_and_in_few_words() {
+    let lines = |line: fn(usize) -> String| (0..5_000).map(line).collect::<String>();
+    let long = "x".repeat(2_000_000);
+    for (what, text) in [
+        ("tables", lines(|_| "[[vip]]\n".into())),
+        ("keys", "[[vip]]\n".to_owned() + &lines(|n| format!("key{n} = 1\n"))),
+        ("duplicates", lines(|_| "schema = 1\n".into())),
+        ("bare words", lines(|n| format!("key{n} = yes\n"))),
+        (
+            "names",
+            format!("[[group]]\nname = \"g\"\nmembers = [{}]\n", lines(|n| format!("\"m{n}\",\n"))),
+        ),
+        ("groups", lines(|n| format!("[[group]]\nname = \"g{n}\"\nmembers = [\"v{n}\"]\n"))),
+        (
+            "names on one line",
+            format!("[[group]]\nname = \"g\"\nmembers = [{}]\n", lines(|n| format!("\"m{n}\", "))),
+        ),
+        (
+            "addresses on one line",
+            format!(
+                "[cluster.x]\n[[node]]\nname = \"x\"\n[[node.nic]]\nrole = \"lan\"\naddress = [{}]\n",
+                lines(|n| format!("\"m{n}\", "))
+            ),
+        ),
+        ("a long value", format!("[timing]\nkeepalive = \"{long}\"\n")),
+        ("a long word", format!("[[location]]\nhealth = \"{long}\"\n")),
+        ("a long key", format!("[[vip]]\n{long} = 1\n")),
+        ("a long name", format!("[[vip]]\nname = \"{long}\"\n")),
+        ("brackets", format!("[timing]\nkeepalive = {}\n", "[".repeat(5_000))),
+        ("the most tables", "[[vip]]\n".repeat(120_000)),
+        (
+            "a long list",
+            format!("[[group]]\nname = \"g\"\nmembers = [\n{}]\n", "\"web\",\n".repeat(120_000)),
+        ),
+    ] {
+        let text = format!("{EXAMPLE}\n{text}");
+        let begun = spent();
+        let refused = Cluster::parse("many.toml", &text, &|_, _| Err("none".into())).unwrap_err();
+        let drawn = render(&refused, &text, Style::Plain);
+        let took = spent().saturating_sub(begun);
+        eprintln!("{what}: {} messages, {} bytes, {took:?}", refused.len(), drawn.len());
+        assert!(took < SOON, "{what}: {took:?}");
+        assert!(drawn.len() < MUCH, "{what}: {} bytes", drawn.len());
+        assert_eq!(refused[0].severity, Severity::Error, "{what}");
+        let plain: usize = refused.iter().map(|item| item.to_string().len()).sum();
+        assert!(plain < MUCH, "{what}: {plain} bytes");
+    }
+}
+
+#[test]
+fn a_profile_of_unknown_calls_is_judged_soon() {
+    let services = include_str!("../../../../image/examples/services.toml");
+    let directory = std::env::temp_dir().join(format!("kodo-limits-{}", std::process::id()));
+    std::fs::create_dir_all(&directory).unwrap();
+    let file = directory.join("services.toml");
+    let named = "seccomp = \"calls.json\"\nrecipe = \"apache\"";
+    let text = services.replacen("recipe = \"apache\"", named, 1);
+    std::fs::write(&file, text).unwrap();
+    let calls: Vec<String> = (0..5_000).map(|n| format!("\"call{n}\"")).collect();
+    let rule = format!("{{\"names\": [{}], \"action\": \"SCMP_ACT_KILL\"}}", calls.join(", "));
+    let profile = format!("{{\"defaultAction\": \"SCMP_ACT_ALLOW\", \"syscalls\": [{rule}]}}");
+    std::fs::write(directory.join("calls.json"), profile).unwrap();
+    let begun = spent();
+    let (_, remarks) = load(&file, Style::Plain).unwrap();
+    let took = spent().saturating_sub(begun);
+    std::fs::remove_dir_all(&directory).unwrap();
+    assert!(remarks.contains("`call0`"), "{remarks}");
+    assert!(took < SOON && remarks.len() < MUCH, "{took:?}, {} bytes", remarks.len());
+}

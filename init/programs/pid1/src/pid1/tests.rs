@@ -1,0 +1,707 @@
+//! Tests of the loop with a real node, real descriptors and a network namespace of its own. The
+//! test plays the helpers and the children.
+
+use std::net::IpAddr;
+use std::os::fd::OwnedFd;
+use std::time::Duration;
+
+use kodo_api::Reason;
+use kodo_config::{Bundle, Cluster};
+use kodo_engine::NodeId;
+use kodo_engine::surface::{Fatal, Health};
+use kodo_node::fact::Class;
+use kodo_node::io::{Input, Output, Passage, Port, Reply, Request, Token, VipIndex};
+use kodo_node::limits::SLOT;
+use kodo_node::{ETHERTYPE, GROUP_MAC, Node};
+use kodo_processes::channel::{DATAGRAM, PING};
+use kodo_processes::console::ToConsole;
+use kodo_processes::dev::{FromDev, Nic};
+use kodo_processes::disk::{FromDisk, ToDisk};
+use kodo_processes::fence::{FromFence, ToFence};
+use kodo_processes::net::{BondSetup, FromNet, PortSetup, Socket, ToNet};
+use kodo_processes::svc::{FromSvc, ToSvc};
+use kodo_processes::{Process, admin as relay};
+use kodo_sys::filter::Traffic;
+use kodo_sys::gate::Gate;
+use kodo_sys::packet::PacketSocket;
+use kodo_sys::poll::Ready;
+use kodo_sys::seqpacket::{self, Channel};
+use kodo_sys::signal::{Signal, SignalFd};
+use kodo_sys::{AsFd, clock, link, netlink};
+
+use super::processes::{Heard, Processes, receive, send};
+use super::{OWN_TOKEN, Parts, Pid1, supervise};
+
+mod new_file;
+
+const CLUSTER: &str = r#"
+schema = 1
+[cluster]
+name = "web"
+key = "6578616d706c6521206e6576657220757365206f7574736964652061206c6162"
+profile = "lab"
+split_brain = "accept"
+[[admin.token]]
+name = "ada"
+sha256 = "f1949bfbff34061457ffa7ce51d172d8a25882868e9ef2a472ff9bc525a098f3"
+[[node]]
+name = "node1"
+[[node.nic]]
+role = "lan"
+mac = "52:54:00:00:01:01"
+address = ["192.168.0.18/24"]
+[[node.nic]]
+role = "crossover"
+mac = "52:54:00:00:01:02"
+[[node]]
+name = "node2"
+[[node.nic]]
+role = "lan"
+mac = "52:54:00:00:02:01"
+address = ["192.168.0.19/24"]
+[[node.nic]]
+role = "crossover"
+mac = "52:54:00:00:02:02"
+"#;
+
+/// The same file, with a state partition for the node.
+fn with_disk() -> String {
+    let name = "name = \"node1\"";
+    CLUSTER.replace(name, &format!("{name}\nstate_partition = \"kept\""))
+}
+
+fn gathered(text: &str) -> (Bundle, Cluster) {
+    Cluster::gather("test", text, &|_, _| Err("there is none".to_owned())).unwrap()
+}
+
+/// The active state of an image without service files.
+fn active(file: u64) -> relay::ActiveConfiguration {
+    relay::ActiveConfiguration { file, image: file, ..relay::ActiveConfiguration::default() }
+}
+
+/// PID 1, and the other end of each of its channels.
+struct Bench {
+    pid1: Pid1,
+    net: Channel,
+    svc: Channel,
+    dev: Channel,
+    /// Those that no test has taken. They stay open, because the loop kills a child that closes one.
+    children: [Option<Channel>; Process::ALL.len()],
+}
+
+impl Bench {
+    fn new() -> Bench {
+        Bench::of(CLUSTER, None)
+    }
+
+    fn of(file: &str, disk: Option<Channel>) -> Bench {
+        let (bundle, cluster) = gathered(file);
+        let (boot, running) = kodo_worker::loader::settings(bundle, &cluster, 0, false).unwrap();
+        let (plan, active) = (boot.plan, active(boot.active.file));
+        let node = Node::new(*boot.config, 1, 2, clock::boottime());
+        let mut processes = Processes::default();
+        let [net_end, svc_end, dev_end] =
+            [Process::Net, Process::Svc, Process::Dev].map(|process| {
+                let (ours, theirs) = seqpacket::pair().unwrap();
+                processes.register(process, ours);
+                theirs
+            });
+        disk.into_iter().for_each(|disk| processes.register(Process::Disk, disk));
+        let parts = Parts {
+            start: clock::boottime(),
+            plan,
+            node: Box::new(node),
+            // Not the signal for ended children, because other tests of this process have some.
+            signals: SignalFd::new(&[Signal::Power]).unwrap(),
+            processes,
+            image: None,
+            notes: vec![(Class::INFO, "boot: first".into()), (Class::WARN, "boot: second".into())],
+            faults: Vec::new(),
+            active,
+            running,
+            served: None,
+        };
+        let pid1 = Pid1::new(parts).unwrap();
+        Bench { pid1, net: net_end, svc: svc_end, dev: dev_end, children: Default::default() }
+    }
+
+    /// A node with a state partition, and its disk helper.
+    fn with_disk() -> (Bench, Channel) {
+        let (ours, disk) = seqpacket::pair().unwrap();
+        let mut bench = Bench::of(&with_disk(), Some(ours));
+        bench.turn();
+        (bench, disk)
+    }
+
+    /// Reports that all drivers are loaded, as the dev helper does.
+    fn settle(&mut self) {
+        let took = Duration::from_millis(5);
+        send_message(&self.dev, &FromDev::Settled { modules: 3, took }).unwrap();
+        self.turn();
+    }
+
+    /// The lines that the console child got since its start.
+    fn lines(&mut self) -> Vec<String> {
+        lines(&self.child(Process::Console))
+    }
+
+    /// Runs the loop until it has handled all that was sent to it, also by a child that it pauses.
+    fn turn(&mut self) {
+        let mut ready = Ready::new();
+        self.turn_until("an idle loop", |Bench { pid1, .. }| {
+            pid1.poller.wait(&mut ready, Some(Duration::ZERO)).unwrap();
+            let paused = pid1.processes.deadline() <= clock::boottime() + supervise::PAUSE;
+            // A timer that has fired stays readable until the next turn.
+            let is_idle = ready.iter().all(|wake| wake.key == super::PollSource::Timer.number());
+            (is_idle && !paused).then_some(())
+        });
+    }
+
+    /// Runs the loop at least once, and until `seen` returns something.
+    fn turn_until<T>(&mut self, what: &str, mut seen: impl FnMut(&Bench) -> Option<T>) -> T {
+        let end = clock::boottime() + Duration::from_secs(60);
+        let mut ready = Ready::new();
+        loop {
+            self.pid1.turn(&mut ready).unwrap();
+            if let Some(seen) = seen(self) {
+                return seen;
+            }
+            assert!(clock::boottime() < end, "waited in vain for {what}");
+        }
+    }
+
+    /// Runs the loop until it asks the svc helper for something.
+    fn asked(&mut self) -> ToSvc {
+        self.turn_until("a request to the svc helper", |bench| next(&bench.svc)).0
+    }
+
+    /// The children that the svc helper was asked to start since the last look.
+    fn started(&mut self) -> Vec<Process> {
+        let mut started = Vec::new();
+        while let Some((request, Some(channel))) = next(&self.svc) {
+            let ToSvc::Start(child) = request else { continue };
+            started.push(child);
+            self.children[child as usize] = Some(Channel::from_fd(channel));
+        }
+        started
+    }
+
+    /// The channel of a child's latest start.
+    fn child(&mut self, child: Process) -> Channel {
+        self.started();
+        self.children[child as usize].take().unwrap()
+    }
+
+    /// The admin child's channel, after its first messages.
+    fn admin(&mut self) -> Channel {
+        let admin = self.child(Process::Admin);
+        set_up(&admin);
+        admin
+    }
+
+    /// Reports a NIC, as the dev helper does.
+    fn nic(&mut self, last: u8, index: u32) {
+        let nic =
+            Nic { name: format!("eth{index}"), index, mac: [0x52, 0x54, 0, 0, 1, last], pci: None };
+        send_message(&self.dev, &FromDev::Nic(nic)).unwrap();
+        self.turn();
+    }
+}
+
+/// An empty state partition.
+fn found() -> FromDisk {
+    FromDisk::Found { device: "vda1".into(), slots: [vec![0; SLOT], vec![0; SLOT]] }
+}
+
+fn send_message(channel: &Channel, message: &impl serde::Serialize) -> kodo_sys::Result<()> {
+    send(channel, message, None)
+}
+
+fn is_pinged(channel: &Channel) -> bool {
+    matches!(receive::<()>(channel), Heard::Ping)
+}
+
+/// The times of the table: the longest silence before a ping, and the waits for its answer.
+const SILENCE: Duration = supervise::STARTING;
+const HELPER: Duration = Duration::from_secs(30);
+const CHILD: Duration = Duration::from_secs(3);
+
+fn next<T: serde::de::DeserializeOwned>(channel: &Channel) -> Option<(T, Option<OwnedFd>)> {
+    match receive(channel) {
+        Heard::Message(message, descriptor) => Some((message, descriptor)),
+        _ => None,
+    }
+}
+
+fn set_up(admin: &Channel) {
+    admin.receive(&mut vec![0; DATAGRAM]).unwrap();
+    let active = next::<relay::FromNode>(admin);
+    assert!(matches!(active, Some((relay::FromNode::Active(_), None))));
+    assert!(matches!(next(admin), Some((relay::FromNode::Setup, Some(_)))));
+}
+
+/// The lines that the console child got.
+fn lines(console: &Channel) -> Vec<String> {
+    let mut lines = Vec::new();
+    while let Some((message, _)) = next::<ToConsole>(console) {
+        if let ToConsole::Log(line) = message {
+            lines.push(line.text.as_str().to_owned());
+        }
+    }
+    lines
+}
+
+#[test]
+fn the_console_comes_first_and_hears_everything_since_boot() {
+    let mut bench = Bench::new();
+    bench.turn();
+    assert_eq!(bench.started(), [Process::Console, Process::Probe, Process::Admin]);
+    assert_eq!(&bench.lines()[..2], ["boot: first", "boot: second"]);
+}
+
+#[test]
+#[ignore = "needs root"]
+fn a_nic_of_the_file_becomes_a_port_that_beats_and_follows_its_carrier() {
+    if !kodo_tests_support::skip::require_root() {
+        return;
+    }
+    // In a network namespace of its own, where the loopback stands for a NIC.
+    let test = std::thread::spawn(|| {
+        kodo_sys::process::new_network().unwrap();
+        let mut route = netlink::Route::open(Duration::from_secs(5)).unwrap();
+        route.request(link::SET, 0, &link::up(1)).unwrap();
+        let heartbeats =
+            Traffic::Heartbeats { ethertype: ETHERTYPE, group: GROUP_MAC.0, udp: None };
+        let wire = PacketSocket::open(1, heartbeats).unwrap();
+
+        let mut bench = Bench::new();
+        bench.nic(9, 7);
+        assert!(next::<ToNet>(&bench.net).is_none(), "a stranger's NIC is left alone");
+        bench.nic(1, 1);
+        let Some((ToNet::Nic(1, setup), None)) = next::<ToNet>(&bench.net) else { panic!() };
+        let [PortSetup { port: Port(0), public: true, addresses, .. }] = &setup.ports[..] else {
+            panic!("{setup:?}");
+        };
+        assert_eq!(*addresses, [("192.168.0.18".parse().unwrap(), 24)]);
+
+        let socket = PacketSocket::open(1, heartbeats).unwrap();
+        let mac = [0x52, 0x54, 0, 0, 1, 1];
+        let ready = FromNet::Ready { port: Port(0), index: 1, mac, carrier: true, detail: None };
+        let opened = FromNet::Socket(Port(0), Socket::Heartbeats);
+        send(&bench.net, &opened, Some(socket.as_fd())).unwrap();
+        send_message(&bench.net, &ready).unwrap();
+        let mut frame = [0; 2048];
+        let len = bench.turn_until("a heartbeat", |_| wire.receive(&mut frame).ok());
+        assert_eq!((&frame[..6], &frame[6..12], len > 60), (&GROUP_MAC.0[..], &mac[..], true));
+
+        // The cable is unplugged. The kernel's report counts, not the helper's earlier one.
+        let mut down = link::up(1);
+        down[8..12].fill(0);
+        route.request(link::SET, 0, &down).unwrap();
+        bench.turn();
+        let lines = bench.lines();
+        let carrier: Vec<_> = lines.iter().filter(|line| line.contains("carrier")).collect();
+        assert!(carrier.last().unwrap().starts_with("lan: no carrier"), "{carrier:?}");
+
+        // For a second, the kernel would hold the next loss back.
+        route.request(link::SET, 0, &link::up(1)).unwrap();
+        let hurried = |bench: &Bench| match next::<ToNet>(&bench.net)? {
+            (ToNet::Hurry(links), _) => Some(links),
+            _ => None,
+        };
+        assert_eq!(bench.turn_until("a question about the carrier", hurried), [1]);
+    });
+    test.join().unwrap();
+}
+
+#[test]
+fn a_bond_reports_each_member_that_it_loses_and_gets_back() {
+    let mut bench = Bench::new();
+    let wire = &mut bench.pid1.plan.wires[0];
+    wire.nics.push(kodo_config::cluster::NicId::Mac([0x52, 0x54, 0, 0, 1, 9].into()));
+    wire.setup.bond =
+        Some(BondSetup { hashes_ports: false, name: "bond0".into(), mac: None, lacp: true });
+    bench.pid1.ports = super::Ports::new(&bench.pid1.plan);
+    bench.nic(1, 1);
+    bench.nic(9, 2);
+    let states =
+        [(1, true, false), (2, true, false), (2, false, true), (2, true, false), (1, true, true)];
+    for (index, carrier, backup) in states {
+        bench.pid1.link_change(link::LinkChange { index, carrier: Some(carrier), backup });
+        bench.pid1.watch_bonds(bench.pid1.start);
+    }
+    bench.turn();
+    let lines = bench.lines();
+    let told: Vec<_> =
+        lines.iter().filter_map(|line| line.strip_prefix("bond of lan: member ")).collect();
+    let expected = [
+        "52:54:00:00:01:09 lost its link",
+        "52:54:00:00:01:09 is back",
+        "52:54:00:00:01:01 is not in the LACP aggregation",
+    ];
+    assert_eq!(told, expected);
+}
+
+#[test]
+fn ports_without_a_nic_are_named_once_drivers_are_loaded() {
+    let mut bench = Bench::new();
+    bench.settle();
+    let lines = bench.lines();
+    for mac in ["52:54:00:00:01:01", "52:54:00:00:01:02"] {
+        let missing = format!("NIC {mac}: this machine has no such NIC");
+        assert!(lines.iter().any(|line| line.contains(&missing)), "{lines:?}");
+    }
+}
+
+#[test]
+fn disk_helper_that_dies_is_restarted_and_finds_its_partition_again() {
+    let (mut bench, disk) = Bench::with_disk();
+    assert!(next::<ToDisk>(&disk).is_none(), "not before other drivers");
+    bench.settle();
+    match next::<ToDisk>(&disk) {
+        Some((ToDisk::Find(name), None)) => assert_eq!(name, "kept"),
+        other => panic!("{other:?}"),
+    }
+    send_message(&disk, &found()).unwrap();
+    bench.turn();
+    let Some((ToDisk::Write { serial: 1, table }, None)) = next::<ToDisk>(&disk) else {
+        panic!("the first table is written at once");
+    };
+    assert!(table.starts_with(b"kodostat"));
+    let written = FromDisk::Written { serial: 1, result: Ok(()) };
+    send_message(&disk, &written).unwrap();
+    bench.turn();
+    drop(disk);
+    bench.turn();
+    let lines = bench.lines();
+    let said = |text: &str| lines.iter().filter(|line| line.contains(text)).count();
+    assert_eq!(said("state partition kept: it is vda1"), 1, "{lines:?}");
+    assert_eq!(said("disk process: it has died; restarting it"), 1, "{lines:?}");
+    assert_eq!(said("resets itself"), 0, "{lines:?}");
+    bench.turn_until("a restart", |bench| bench.pid1.processes.runs(Process::Disk).then_some(()));
+    assert!(matches!(next(&bench.child(Process::Disk)), Some((ToDisk::Find(_), None))));
+}
+
+#[test]
+fn process_that_dies_again_and_again_stays_missing() {
+    let mut bench = Bench::new();
+    let admin = bench.admin();
+    let missing = |bench: &mut Bench, after: u64| {
+        bench.pid1.watch_missing(clock::boottime() + Duration::from_secs(after));
+        bench.pid1.publish_faults();
+        let all = std::iter::from_fn(|| next(&admin)).filter_map(|(message, _)| match message {
+            relay::FromNode::Faults(faults) => {
+                Some(Vec::from_iter(faults.into_iter().map(|fault| fault.subject)))
+            }
+            _ => None,
+        });
+        Vec::from_iter(all)
+    };
+    for _ in 0..7 {
+        bench.pid1.handle_exit(Process::Probe, "exit status 1");
+        bench.pid1.processes.register(Process::Probe, seqpacket::pair().unwrap().0);
+    }
+    assert_eq!(missing(&mut bench, 3), [["probe"]]);
+    assert_eq!(missing(&mut bench, 30), [[""; 0]]);
+}
+
+#[test]
+fn a_helper_that_dies_resets_the_node() {
+    let mut bench = Bench::new();
+    let node = &mut bench.pid1.node;
+    while node.poll().is_some() {}
+    node.handle(clock::boottime(), Input::HelperLost("svc"));
+    // Not through the loop, which would reset the machine.
+    let resets = |output| matches!(output, Output::Reset(Fatal::HelperLost));
+    assert!(std::iter::from_fn(|| node.poll()).any(resets));
+}
+
+#[test]
+fn a_helper_that_hangs_while_nothing_is_asked_of_it_is_told_once() {
+    let mut bench = Bench::new();
+    bench.turn();
+    let console = bench.child(Process::Console);
+    let ask = clock::boottime() + SILENCE;
+    bench.pid1.ping(ask);
+    assert!([&bench.net, &bench.svc, &bench.dev].into_iter().all(is_pinged));
+    bench.net.send(PING, None).and_then(|()| bench.dev.send(PING, None)).unwrap();
+    bench.turn();
+    let told = |bench: &mut Bench, after: Duration| {
+        bench.pid1.supervise(ask + after);
+        let mut lines = lines(&console);
+        lines.retain(|line| line.contains("helper"));
+        lines
+    };
+    assert!(told(&mut bench, HELPER / 2).is_empty());
+    let hangs = told(&mut bench, HELPER);
+    assert_eq!(hangs.len(), 1, "{hangs:?}");
+    assert!(hangs[0].starts_with("the svc helper hangs: this node cannot start or stop services"));
+    assert!(told(&mut bench, HELPER * 2).is_empty());
+    bench.svc.send(PING, None).unwrap();
+    bench.turn();
+    bench.pid1.watch_missing(ask);
+    assert!(lines(&console).contains(&"the svc process works again".to_owned()));
+}
+
+#[test]
+fn an_ill_node_says_why_for_as_long_as_it_is_ill() {
+    let mut bench = Bench::new();
+    let node = &mut bench.pid1.node;
+    let begin = clock::boottime();
+    let mut said = String::new();
+    let mut read = |second, health, why| {
+        let now = begin + Duration::from_secs(second);
+        node.handle(now, Input::Health(health, why));
+        while let Some(output) = node.poll() {
+            if let Output::Log(line) = output {
+                said.push_str(&line.text);
+            }
+        }
+        node.status().illness.as_str().to_owned()
+    };
+    let ill = [0, 5, 10].map(|second| read(second, Health::Red, "hot"));
+    assert_eq!(ill, ["", "", "hot"]);
+    assert_eq!(read(15, Health::Yellow, "warm"), "hot", "it is red still");
+    // Two minutes until yellow, and two more until green.
+    let well = [20, 140, 270].map(|second| read(second, Health::Green, ""));
+    assert_eq!(well, ["hot", "hot", ""]);
+    assert!(said.contains("this node is unhealthy (health red): hot"), "{said}");
+}
+
+#[test]
+fn operators_are_answered_one_at_a_time() {
+    let mut bench = Bench::new();
+    let admin = bench.admin();
+    let ask = |token| {
+        let request = relay::ToNode::Ask { token: Token(token), request: Request::Log { from: 0 } };
+        send_message(&admin, &request).unwrap();
+    };
+    // A request with PID 1's own token is refused, and so are bytes that do not decode.
+    ask(OWN_TOKEN.0);
+    admin.send(b"\xff\xff\xff", None).unwrap();
+    for token in 0..100 {
+        ask(token);
+    }
+    let began = clock::boottime();
+    for expected in 0..100 {
+        let (answer, _) = bench.turn_until("an answer", |_| next::<relay::FromNode>(&admin));
+        let relay::FromNode::Reply { token, reply } = answer else {
+            panic!("{answer:?}");
+        };
+        assert_eq!(token, Token(expected));
+        assert!(matches!(*reply, Reply::Log { .. }));
+    }
+    let took = clock::boottime() - began;
+    assert!(took >= Duration::from_millis(500), "5 ms after each message: {took:?}");
+}
+
+#[test]
+fn a_child_that_ends_starts_again_after_a_pause() {
+    let mut bench = Bench::new();
+    bench.started();
+    let began = clock::boottime();
+    let ended = FromSvc::ChildEnded(Process::Probe, "exit status 1".into());
+    send_message(&bench.svc, &ended).unwrap();
+    assert!(matches!(bench.asked(), ToSvc::Start(Process::Probe)));
+    assert!(bench.started().is_empty(), "it alone");
+    let pause = clock::boottime() - began;
+    assert!(pause >= supervise::BACKOFF_MIN, "{pause:?}");
+}
+
+#[test]
+fn a_child_that_closes_its_channel_and_lives_on_is_killed() {
+    let mut bench = Bench::new();
+    drop(bench.child(Process::Admin));
+    let closed = clock::boottime();
+    let killed = bench.asked();
+    assert!(matches!(killed, ToSvc::Kill(Process::Admin)), "{killed:?}");
+    assert!(clock::boottime() - closed >= Duration::from_secs(1), "it had time to end");
+    assert!(next::<ToSvc>(&bench.svc).is_none(), "the others live");
+}
+
+#[test]
+fn a_child_that_owes_an_answer_and_says_nothing_is_killed() {
+    let mut bench = Bench::new();
+    let admin = bench.child(Process::Admin);
+    let ask = clock::boottime() + SILENCE;
+    bench.pid1.ping(ask);
+    assert!(is_pinged(&bench.svc));
+    // The setup comes before the check.
+    set_up(&admin);
+    assert!(is_pinged(&admin));
+    admin.send(PING, None).unwrap();
+    bench.turn();
+    bench.pid1.supervise(clock::boottime());
+    assert!(next::<ToSvc>(&bench.svc).is_none(), "not before its time");
+    let late = ask + CHILD;
+    bench.pid1.supervise(late);
+    let asked = next(&bench.svc);
+    assert!(matches!(asked, Some((ToSvc::Overdue { child: Process::Probe, first: true }, None))));
+    bench.pid1.handle_overdue(Process::Probe, true);
+    assert!(next::<ToSvc>(&bench.svc).is_none(), "it waits for a busy processor");
+    bench.pid1.supervise(clock::boottime() + CHILD);
+    let asked = next(&bench.svc);
+    assert!(matches!(asked, Some((ToSvc::Overdue { child: Process::Probe, first: false }, None))));
+    bench.pid1.handle_overdue(Process::Probe, false);
+    let killed = next(&bench.svc);
+    assert!(matches!(killed, Some((ToSvc::Kill(Process::Probe), None))));
+    assert!(next::<ToSvc>(&bench.svc).is_none(), "who answers lives");
+    assert_eq!(bench.lines().last().unwrap(), "probe process: it hangs, and is killed");
+}
+
+/// The file, with a controller for the other node.
+fn with_fence() -> String {
+    format!(
+        "{CLUSTER}[[node.fence]]\nkind = \"ipmi\"\naddress = \"192.168.0.119\"\n\
+         user = \"kodo\"\npassword = \"geheim\"\n"
+    )
+}
+
+#[test]
+fn a_controller_that_fails_is_told_once_and_when_it_is_back() {
+    let mut bench = Bench::of(&with_fence(), None);
+    let fence = bench.child(Process::Fence);
+    let Some((ToFence::Setup(nodes), None)) = next(&fence) else { panic!("no setup") };
+    let devices: Vec<usize> = nodes.iter().map(|node| node.devices.len()).collect();
+    assert_eq!(devices, [0, 1], "no node switches itself off");
+    let silent = || Err("ipmi 192.168.0.119:623: it does not answer".to_owned());
+    for result in [Ok(()), silent(), silent(), Ok(()), Ok(())] {
+        send_message(&fence, &FromFence::Checked(NodeId(1), result.clone())).unwrap();
+        bench.turn();
+        assert_eq!(bench.pid1.faults.has(Reason::Bmc, "node2"), result.is_err());
+    }
+    // Nobody has this number.
+    send_message(&fence, &FromFence::Checked(NodeId(200), silent())).unwrap();
+    bench.turn();
+    let said = bench.lines();
+    let said: Vec<_> = said.iter().filter(|line| line.contains("BMC")).collect();
+    assert_eq!(
+        said,
+        [
+            "a BMC of node2 fails, so fencing may fail: ipmi 192.168.0.119:623: it does not answer",
+            "the BMCs of node2 answer again",
+        ]
+    );
+}
+
+#[test]
+fn a_request_to_switch_a_node_off_reaches_the_child() {
+    let mut bench = Bench::of(&with_fence(), None);
+    let fence = bench.child(Process::Fence);
+    assert!(matches!(next(&fence), Some((ToFence::Setup(_), None))));
+    bench.pid1.fence(NodeId(1));
+    assert!(matches!(next(&fence), Some((ToFence::Off(NodeId(1)), None))));
+    let silent = Err("ipmi 192.168.0.119:623: it does not answer".to_owned());
+    send_message(&fence, &FromFence::Off(NodeId(1), silent)).unwrap();
+    bench.turn();
+    let said = bench.lines();
+    let why = "node2 is not known to be off: ipmi 192.168.0.119:623: it does not answer";
+    assert!(said.iter().any(|line| line == why), "{said:?}");
+}
+
+#[test]
+fn an_unknown_nic_is_logged_and_shown_with_its_mac_address() {
+    let mut bench = Bench::new();
+    bench.nic(9, 7);
+    let unused = bench.pid1.machine().unused_nics;
+    let [(name, mac)] = &unused[..] else { panic!("{unused:?}") };
+    assert!(mac.ends_with(":09"), "{mac}");
+    let line = format!("NIC {name} with MAC address {mac} is not in the cluster file");
+    assert!(bench.lines().contains(&line));
+}
+
+#[test]
+fn a_restarted_child_does_not_take_pid_1_for_gone() {
+    let mut bench = Bench::new();
+    let admin = bench.child(Process::Admin);
+    bench.pid1.restart(Process::Admin);
+    assert!(admin.send(PING, None).is_ok(), "its channel is closed");
+}
+
+#[test]
+fn a_new_file_brings_the_first_controllers() {
+    let mut bench = Bench::new();
+    bench.started();
+    let other = Bench::of(&with_fence(), None);
+    bench.pid1.plan.duties.fences.clone_from(&other.pid1.plan.duties.fences);
+    bench.pid1.renew_fences();
+    let fence = bench.child(Process::Fence);
+    bench.pid1.renew_fences();
+    assert!(bench.started().is_empty(), "it runs already");
+    let setups = [next::<ToFence>(&fence), next(&fence)];
+    assert!(setups.iter().all(|setup| matches!(setup, Some((ToFence::Setup(_), None)))));
+}
+
+#[test]
+fn a_console_that_is_too_slow_loses_lines_and_says_so() {
+    let mut bench = Bench::new();
+    let console = bench.child(Process::Console);
+    for _ in 0..2000 {
+        bench.pid1.note(&Class::INFO, "a flood of words");
+    }
+    let taken = lines(&console).len();
+    assert!(taken < 2000, "it never blocks");
+    bench.pid1.note(&Class::INFO, "calm again");
+    let after = lines(&console);
+    assert!(after[0].ends_with("log lines are not shown: the console is too slow"), "{after:?}");
+    assert_eq!(after[1], "calm again");
+}
+
+/// A VIP that passes until this time, without a neighbour.
+fn passes(until: Duration) -> Passage {
+    Passage { until, ..Passage::default() }
+}
+
+#[test]
+#[ignore = "needs root"]
+fn the_gate_follows_the_node_and_closes_with_it() {
+    if !kodo_tests_support::skip::require_root() {
+        return;
+    }
+    let vips = ["192.168.0.33", "fd00::33"].map(|vip| vip.parse::<IpAddr>().unwrap());
+    if let Err(error) = kodo_sys::gate::kernel_support() {
+        return kodo_tests_support::skip::skip(&format!(
+            "this kernel has no BPF hooks on NICs (tcx): {error}"
+        ));
+    }
+    let kernel = Gate::load(vips.into_iter().zip(0..).collect()).unwrap();
+    let mut bench = Bench::new();
+    // An ARP request from 192.168.0.33 (RFC 826).
+    let mut question = [0; 42];
+    question[12..22].copy_from_slice(&[0x08, 0x06, 0, 1, 8, 0, 6, 4, 0, 1]);
+    question[28..32].copy_from_slice(&[192, 168, 0, 33]);
+    let open = || kernel.try_frame(false, &question, 1).unwrap().0;
+    let until = clock::boottime() + Duration::from_secs(60);
+
+    // Values from before the kernel's page are kept.
+    bench.pid1.gate.set(VipIndex(0), passes(until));
+    assert!(!open());
+    send(&bench.net, &FromNet::Gate, Some(kernel.slots())).unwrap();
+    bench.turn();
+    assert!(open());
+    bench.pid1.gate.set(VipIndex(0), passes(clock::boottime()));
+    assert!(!open());
+    bench.pid1.gate.set(VipIndex(0), passes(until));
+    bench.pid1.gate.close();
+    assert!(!open());
+}
+
+#[test]
+fn a_kernel_without_a_gate_is_said_loudly_and_the_node_goes_on() {
+    let mut bench = Bench::new();
+    send_message(&bench.net, &FromNet::NoGate("ENOSYS".into())).unwrap();
+    bench.turn();
+    assert!(matches!(next::<ToNet>(&bench.net), Some((ToNet::Ungate, None))));
+    let lines = bench.lines();
+    let said = lines.iter().filter(|line| line.contains("no kernel gate: ENOSYS"));
+    assert_eq!(said.count(), 1, "{lines:?}");
+    bench.pid1.gate.set(VipIndex(0), passes(Duration::MAX));
+}
+
+#[test]
+fn process_gets_the_settings_that_its_row_names() {
+    let mut bench =
+        Bench::of(&CLUSTER.replace("profile", "ntp = [\"192.168.0.1\"]\nprofile"), None);
+    let (servers, _) = next::<Vec<String>>(&bench.child(Process::Time)).unwrap();
+    assert_eq!(servers, ["192.168.0.1"]);
+}

@@ -1,0 +1,172 @@
+//! The fence child: switches other nodes off, and on again, through their management controllers,
+//! and checks in time whether it could.
+//!
+//! Owns when the controllers are asked; [`kodo_fence`] talks to them. Their answers are outside
+//! input, so this process is unprivileged. It knows the passwords of the controllers, but no cluster
+//! key. Each order has a thread of its own, because a controller may take its whole timeout.
+
+use std::sync::Arc;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError};
+use std::thread;
+use std::time::Duration;
+
+use kodo_engine::NodeId;
+use kodo_fence::levels::{self, Order, Step};
+use kodo_fence::{Device, Error, Permission, Power};
+use kodo_processes::channel::Link;
+use kodo_processes::fence::{FencedNode, FromFence, ToFence};
+use kodo_sys::seqpacket::Channel;
+
+use crate::Outcome;
+
+/// From one check of all controllers to the next. The first one is so long after the start, when
+/// the network is up.
+const CHECK: Duration = Duration::from_secs(60);
+/// One in this many checks also reads the users' privileges, which takes a slow BMC many requests.
+const PRIVILEGES: u32 = 60;
+
+/// The controllers of all nodes, by [`NodeId`].
+type Nodes = Arc<Vec<FencedNode>>;
+
+/// Serves PID 1 until it is gone.
+pub(crate) fn run(link: Link) -> Outcome {
+    serve(link, CHECK)
+}
+
+fn serve(link: Link, interval: Duration) -> Outcome {
+    let descriptor = link.into_fd();
+    let answers = Arc::new(Channel::from_fd(descriptor.try_clone()?));
+    let mut requests = Link::new(Channel::from_fd(descriptor));
+    let mut nodes = Nodes::default();
+    let (setups, changed) = mpsc::channel();
+    let checks = Arc::clone(&answers);
+    thread::Builder::new().spawn(move || check_regularly(&changed, interval, &checks))?;
+    let mut under_way = Vec::<ToFence>::new();
+    let (ends, ended) = mpsc::channel();
+    while let Some((request, _)) = requests.receive()? {
+        let (node, work): (_, fn(&Nodes, NodeId, &Channel)) = match request {
+            ToFence::Setup(new) => {
+                nodes = Arc::new(new);
+                setups.send(Arc::clone(&nodes))?;
+                continue;
+            }
+            ToFence::Off(node) => (node, power_cycle),
+            ToFence::Query(node) => (node, query),
+        };
+        for done in ended.try_iter() {
+            under_way.retain(|other| *other != done);
+        }
+        // The engine asks again when an answer takes long. A second order could hit a machine that
+        // the first one has switched on again.
+        if under_way.contains(&request) {
+            continue;
+        }
+        under_way.push(request.clone());
+        let (ends, nodes, answers) = (ends.clone(), Arc::clone(&nodes), Arc::clone(&answers));
+        thread::Builder::new().spawn(move || {
+            work(&nodes, node, &answers);
+            // This fails only if the process is ending.
+            let _ = ends.send(request);
+        })?;
+    }
+    Err("PID 1 is gone".into())
+}
+
+/// Powers a node off, reports the result to PID 1, and after a success powers the node on again.
+fn power_cycle(nodes: &Nodes, node: NodeId, answers: &Channel) {
+    let result = carry_out(nodes, node, Order::Off);
+    let is_off = result.is_ok();
+    send_answer(answers, &FromFence::Off(node, result));
+    if is_off && let Err(why) = carry_out(nodes, node, Order::On) {
+        send_answer(answers, &FromFence::StaysOff(node, why));
+    }
+}
+
+/// Queries a node's BMCs, and reports to PID 1 whether the node is powered off.
+fn query(nodes: &Nodes, node: NodeId, answers: &Channel) {
+    let power = levels::power(&levels::status(devices(nodes, node)));
+    send_answer(answers, &FromFence::Power(node, power == Some(Power::Off)));
+}
+
+fn devices(nodes: &Nodes, node: NodeId) -> &[Device] {
+    nodes.get(node.index()).map_or(&[], |node| &node.devices)
+}
+
+/// Sends a message to PID 1. Errors are ignored: if PID 1 is gone, the loop that receives its
+/// requests ends.
+fn send_answer(answers: &Channel, message: &FromFence) {
+    let mut buffer = [0; kodo_processes::fence::FENCE_TEXT * 2];
+    if let Ok(bytes) = kodo_processes::channel::encode(message, &mut buffer) {
+        let _ = answers.send_waiting(bytes, None);
+    }
+}
+
+/// Powers a node off or on. The error has the failure of each BMC.
+fn carry_out(nodes: &Nodes, node: NodeId, order: Order) -> Result<(), String> {
+    let devices = devices(nodes, node);
+    let mut failed = Vec::new();
+    match levels::carry_out(devices, order, |steps| failed.extend(failures(steps))) {
+        true => Ok(()),
+        false if devices.is_empty() => Err("the cluster file has no BMC for it".to_owned()),
+        false => Err(joined(&failed)),
+    }
+}
+
+/// Checks all BMCs at once, again and again. A new setup is checked an interval later.
+fn check_regularly(changed: &Receiver<Nodes>, interval: Duration, answers: &Channel) {
+    let mut nodes = Nodes::default();
+    // For each node, the checks that have passed in a row.
+    let mut passed: Vec<u32> = Vec::new();
+    loop {
+        match changed.recv_timeout(interval) {
+            Ok(new) => (passed, nodes) = (vec![0; new.len()], new),
+            Err(RecvTimeoutError::Disconnected) => return,
+            Err(RecvTimeoutError::Timeout) => thread::scope(|scope| {
+                for (id, (node, passed)) in nodes.iter().zip(&mut passed).enumerate() {
+                    if !node.devices.is_empty() {
+                        scope.spawn(move || {
+                            let result = check(&node.devices, passed.is_multiple_of(PRIVILEGES));
+                            *passed = if result.is_ok() { passed.wrapping_add(1) } else { 0 };
+                            send_answer(
+                                answers,
+                                &FromFence::Checked(NodeId::from_index(id), result),
+                            );
+                        });
+                    }
+                }
+            }),
+        }
+    }
+}
+
+/// Checks that a node's BMCs answer, and with `privileges` that none would refuse to fence it.
+fn check(devices: &[Device], privileges: bool) -> Result<(), String> {
+    let denied_fails = |(step, permission)| match permission {
+        Permission::Denied => Step { result: Err(Error::Forbidden), ..step },
+        Permission::Granted | Permission::Unknown => step,
+    };
+    let steps = match privileges {
+        true => levels::check(devices).into_iter().map(denied_fails).collect(),
+        false => levels::status(devices),
+    };
+    let failed: Vec<String> = failures(&steps).collect();
+    if failed.is_empty() { Ok(()) } else { Err(joined(&failed)) }
+}
+
+/// What failed, with the name of the controller.
+fn failures(steps: &[Step<'_>]) -> impl Iterator<Item = String> {
+    steps.iter().filter_map(|step| {
+        let error = step.result.as_ref().err()?;
+        Some(format!("{}: {error}", step.device))
+    })
+}
+
+/// One text, which fits into a message.
+fn joined(failed: &[String]) -> String {
+    let mut text = failed.join("; ");
+    text.truncate(text.floor_char_boundary(kodo_processes::fence::FENCE_TEXT));
+    text
+}
+
+#[cfg(test)]
+mod tests;

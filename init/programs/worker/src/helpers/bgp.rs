@@ -1,0 +1,122 @@
+//! The bgp helper: keeps BIRD running with the routes that PID 1 names, and reports its sessions.
+
+mod bird;
+#[cfg(test)]
+mod tests;
+mod text;
+mod trial;
+
+use std::net::IpAddr;
+use std::time::Duration;
+
+use kodo_api::Peering;
+use kodo_config::cluster::Speaker;
+use kodo_node::io::Preference;
+use kodo_processes::bgp::{FromBgp, Sessions, ToBgp};
+use kodo_processes::channel::{Incoming, Link};
+use kodo_sys::Result;
+
+use self::bird::Bird;
+use self::trial::Trial;
+
+/// Interval at which the sessions are read, and the pause before BIRD is started again.
+const TICK: Duration = Duration::from_millis(500);
+
+fn established(peerings: &[Peering]) -> Vec<IpAddr> {
+    peerings.iter().filter(|peering| peering.established).map(|peering| peering.peer).collect()
+}
+
+#[derive(Default)]
+struct Helper {
+    /// The settings of the active file.
+    speaker: Option<Speaker>,
+    routes: Vec<(IpAddr, Preference)>,
+    trial: Option<Trial>,
+    /// The routers whose sessions have yet to return after a trial.
+    returning: Vec<IpAddr>,
+    /// BIRD, and the configuration that it has.
+    bird: Option<(Bird, String)>,
+    reported: Sessions,
+}
+
+pub(crate) fn run(mut pid1: Link) -> Result<()> {
+    let mut helper = Helper::default();
+    loop {
+        let mut is_asked = false;
+        if pid1.is_readable_within(Some(TICK))? {
+            match pid1.receive_one()? {
+                Incoming::Message(ToBgp::Announce { speaker, routes }, _) => {
+                    helper.announce(kodo_processes::channel::decode(&speaker)?, routes);
+                    is_asked = true;
+                }
+                Incoming::Message(ToBgp::Try(staged), _) => {
+                    helper.try_out(
+                        staged.as_deref().map(kodo_processes::channel::decode).transpose()?,
+                    );
+                }
+                Incoming::Ping => {}
+                Incoming::Closed => return Ok(()),
+            }
+        }
+        let Some(sessions) = helper.turn() else { continue };
+        if is_asked {
+            pid1.send(&FromBgp::Done)?;
+        }
+        if sessions != helper.reported {
+            pid1.send(&FromBgp::Sessions(sessions.clone()))?;
+            helper.reported = sessions;
+        }
+    }
+}
+
+impl Helper {
+    fn announce(&mut self, speaker: Speaker, routes: Vec<(IpAddr, Preference)>) {
+        self.trial.take_if(|_| self.speaker.as_ref() != Some(&speaker));
+        (self.speaker, self.routes) = (Some(speaker), routes);
+    }
+
+    fn try_out(&mut self, staged: Option<Speaker>) {
+        let mut had_session = established(&self.reported.peerings);
+        had_session.append(&mut self.returning);
+        if let Some(earlier) = self.trial.take() {
+            had_session = earlier.had_session;
+        }
+        match staged {
+            Some(staged) => self.trial = Some(Trial { staged, had_session }),
+            None => self.returning = had_session,
+        }
+        // The node awaits a report on each trial.
+        self.reported.trial = None;
+    }
+
+    /// Brings BIRD up to date, and reads its sessions. `None` before the first settings.
+    fn turn(&mut self) -> Option<Sessions> {
+        let active = self.speaker.clone()?;
+        let speaker = self.trial.as_ref().map_or(active.clone(), |trial| trial.speaker(&active));
+        let peerings = self.serve(&speaker).unwrap_or_else(|why| {
+            // The routers withdraw the routes of a BIRD that is killed.
+            self.bird = None;
+            let peerings = text::peerings(&speaker, "", "").into_iter();
+            peerings
+                .map(|peering| Peering { state: format!("BIRD is restarted: {why}"), ..peering })
+                .collect()
+        });
+        let trial = self.trial.as_ref().map(|trial| trial.judge(&active, &peerings));
+        let up = established(&peerings);
+        self.returning.retain(|router| !up.contains(router));
+        Some(Sessions { is_heard: speaker.is_heard_by(&up), peerings, trial })
+    }
+
+    fn serve(&mut self, speaker: &Speaker) -> Result<Vec<Peering>> {
+        let wanted = kodo_config::bgp::bird::configuration(speaker, &self.routes);
+        let (bird, present) = match &mut self.bird {
+            Some(running) => running,
+            none => none.insert((Bird::start(&wanted)?, wanted.clone())),
+        };
+        if *present != wanted {
+            bird.configure(&wanted)?;
+            *present = wanted;
+        }
+        Ok(text::peerings(speaker, &bird.ask("show protocols")?, &bird.ask("show bfd sessions")?))
+    }
+}

@@ -1,0 +1,264 @@
+//! Debian's HAProxy with a generated configuration, as a master with its workers.
+
+use std::net::{TcpListener, TcpStream};
+use std::process::{Child, Command, Stdio};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicU8, Ordering};
+use std::time::Instant;
+
+use kodo_config::{Cluster, haproxy};
+use kodo_processes::proxy::Wish;
+use kodo_settings::haproxy::{LOCAL, LOCAL_CONFIGURATION};
+
+use super::super::local::{Local, Progress};
+use super::*;
+
+/// A TCP proxy before the servers 1, 2 and 3. The last two are backup servers.
+struct Site {
+    home: tempfile::TempDir,
+    instance: Instance,
+    /// A bit for each server that fails its health check.
+    failing: Arc<AtomicU8>,
+    marks: Vec<u32>,
+    local: Local,
+    haproxy: Child,
+}
+
+fn serve(number: u8, failing: Arc<AtomicU8>) {
+    let listen = |port| TcpListener::bind(SocketAddr::from(([127, 0, 1, number], port))).unwrap();
+    let (clients, checks) = (listen(3306), listen(9200));
+    std::thread::spawn(move || {
+        Vec::from_iter(
+            clients.incoming().flatten().inspect(|mut client| drop(client.write_all(&[number]))),
+        )
+    });
+    std::thread::spawn(move || {
+        for mut check in checks.incoming().flatten() {
+            let status = if failing.load(Ordering::Relaxed) >> number & 1 == 0 { 200 } else { 503 };
+            let _ = check
+                .read(&mut [0; 512])
+                .and_then(|_| check.write_all(format!("HTTP/1.1 {status} X\r\n\r\n").as_bytes()));
+        }
+    });
+}
+
+impl Site {
+    fn start(keys: &str) -> Option<Site> {
+        if !Path::new("/usr/sbin/haproxy").exists() || kodo_sys::process::new_network().is_err() {
+            kodo_tests_support::skip::skip("needs root and HAProxy");
+            return None;
+        }
+        assert!(Command::new("ip").args(["link", "set", "lo", "up"]).status().unwrap().success());
+        let proxy = format!(
+            r#"
+[[proxy]]
+name = "sql"
+vip = "vip"
+protocol = "tcp"
+port = 3306
+max_connections = 100
+[[proxy.route]]
+{keys}
+probe = {{ kind = "http", port = 9200, interval = "100ms", timeout = "30s" }}
+server = [{{ address = "10.9.9.1:3306" }}, {{ address = "10.9.9.2:3306", backup = true }}, {{ address = "10.9.9.3:3306", backup = true }}]
+"#
+        );
+        let text = include_str!("../../../../../../../image/examples/web.toml").to_owned() + &proxy;
+        let cluster = Cluster::parse("", &text, &|_, _| Err(String::new())).unwrap();
+        let service = cluster.services.iter().find(|service| service.proxies_of.is_some()).unwrap();
+        let mut instance =
+            crate::setup::proxy::helper(&cluster, &cluster.nodes[0]).unwrap().remove(0);
+        instance.servers =
+            (1..=3).map(|number| endpoint(&format!("127.0.1.{number}:3306")).unwrap()).collect();
+        let (home, failing) = (tempfile::tempdir().unwrap(), Arc::<AtomicU8>::default());
+        (1..=3).for_each(|number| serve(number, Arc::clone(&failing)));
+        let mut generated = haproxy::configuration(&cluster, service)
+            .replace(LOCAL, ".")
+            .replace("192.168.0.", "127.0.2.");
+        for (number, server) in (1..).zip(&instance.servers) {
+            let written = endpoint(&format!("10.9.9.{number}:3306")).unwrap();
+            let [from, to] = [written, *server].map(kodo_settings::haproxy::drain_variable);
+            generated = generated.replace(&from, &to);
+        }
+        for (name, text) in [
+            ("haproxy.cfg", &*generated.replace("10.9.9.", "127.0.1.")),
+            (LOCAL_CONFIGURATION, "global\n"),
+            (SERVER_STATES, NO_STATES),
+        ] {
+            fs::write(home.path().join(name), text).unwrap();
+        }
+        let socket = format!("{},level,admin", home.path().join("master").display());
+        let mut haproxy = Command::new("/usr/sbin/haproxy");
+        haproxy.args(["-W", "-db", "-f", LOCAL_CONFIGURATION, "-f", "haproxy.cfg", "-S", &socket]);
+        let haproxy = haproxy
+            .env("KODO_NODE", "node1")
+            .current_dir(&home)
+            .stdout(Stdio::null())
+            .spawn()
+            .unwrap();
+        Some(Site { home, instance, failing, marks: Vec::new(), local: Local::default(), haproxy })
+    }
+
+    fn master(&self) -> Master {
+        Master(self.home.path().join("master"))
+    }
+
+    /// Does the helper's work until something is seen.
+    fn until<T>(&mut self, mut seen: impl FnMut(&Site) -> Option<T>) -> T {
+        let begun = Instant::now();
+        loop {
+            self.local.chosen.extend(self.master().chosen(&self.instance).unwrap_or_default());
+            self.local
+                .write(self.home.path(), &self.instance, &self.marks, &Wish::default())
+                .unwrap();
+            assert_eq!(
+                self.local.progress(Duration::ZERO, self.instance.port),
+                Progress::Loaded,
+                "no reload"
+            );
+            let situation = Situation { marks: self.marks.clone(), ..Situation::default() };
+            follow(Some(&self.master()), self.home.path(), &self.instance, &situation);
+            if let Some(seen) = seen(self) {
+                return seen;
+            }
+            assert!(
+                begun.elapsed() < Duration::from_secs(60),
+                "{:?}",
+                self.master().servers(NEWEST)
+            );
+            std::thread::sleep(Duration::from_millis(20));
+        }
+    }
+
+    /// The first letters of the newest worker's states.
+    fn states(&self) -> Option<String> {
+        let servers = self.master().servers(NEWEST).ok()?;
+        Some(servers.rows().filter_map(|(_, row)| row.get("status").chars().next()).collect())
+            .filter(|all: &String| !all.is_empty())
+    }
+
+    fn fail(&mut self, servers: &[u8], states: &str) {
+        self.failing.store(servers.iter().map(|number| 1 << number).sum(), Ordering::Relaxed);
+        // The second look saves what the first one has seen.
+        for _ in 0..2 {
+            self.until(|site| site.states().filter(|now| now == states));
+        }
+    }
+
+    /// Returns the states with which the new worker begins.
+    fn reload(&mut self) -> String {
+        let newest = |site: &Site| {
+            site.master()
+                .ask("@1 show info")
+                .ok()?
+                .lines()
+                .find(|line| line.starts_with("Pid: "))
+                .map(str::to_owned)
+        };
+        let before = self.until(newest);
+        // The master may execute itself before it answers.
+        let _ = self.master().ask("reload");
+        self.until(|site| newest(site).filter(|pid| *pid != before).and_then(|_| site.states()))
+    }
+
+    fn client(&mut self, server: u8) -> TcpStream {
+        let client = self.until(|_| TcpStream::connect("127.0.2.33:3306").ok());
+        assert_eq!(greeting(&client), server);
+        client.set_nonblocking(true).unwrap();
+        client
+    }
+
+    fn closes(&mut self, client: &TcpStream) {
+        self.until(|_| (!is_open(client)).then_some(()));
+    }
+}
+
+impl Drop for Site {
+    fn drop(&mut self) {
+        // SIGTERM also ends the workers.
+        let _ = Command::new("sh")
+            .args(["-c", &format!("kill {}", self.haproxy.id())])
+            .status()
+            .and_then(|_| self.haproxy.wait());
+    }
+}
+
+fn greeting(mut client: &TcpStream) -> u8 {
+    let mut byte = [0];
+    client.read_exact(&mut byte).unwrap();
+    byte[0]
+}
+
+fn is_open(mut client: &TcpStream) -> bool {
+    client.read(&mut [0]).is_err_and(|error| kodo_sys::would_block(&error))
+}
+
+#[test]
+#[ignore = "needs root and HAProxy"]
+fn former_server_loses_its_clients_in_old_workers_and_among_backup_servers() {
+    let Some(mut site) = Site::start("") else { return };
+    let old = site.client(1);
+    assert_eq!(site.reload(), "UUU");
+    assert!(is_open(&old));
+    site.fail(&[1, 2], "DDU");
+    site.closes(&old);
+    let last = site.client(3);
+    site.fail(&[1], "DUU");
+    site.closes(&last);
+    site.client(2);
+}
+
+#[test]
+#[ignore = "needs root and HAProxy"]
+fn reload_keeps_states_and_drains_and_a_drain_needs_none() {
+    let Some(mut site) = Site::start("failover = \"keep\"") else { return };
+    let kept = site.client(1);
+    site.marks = Vec::from_iter(site.instance.servers.iter().take(1).map(|server| server.mark()));
+    site.fail(&[2], "MDU");
+    // The new worker spreads its first checks over an hour, so only the saved state can say that the server is down.
+    let path = site.home.path().join("haproxy.cfg");
+    fs::write(&path, fs::read_to_string(&path).unwrap().replace("inter 100ms", "inter 1h"))
+        .unwrap();
+    assert_eq!(site.reload(), "MDU");
+    site.client(3);
+    assert!(is_open(&kept));
+    site.marks.clear();
+    site.until(|site| site.states().filter(|states| !states.starts_with('M')));
+    assert!(!site.reload().starts_with('M'));
+}
+
+#[test]
+#[ignore = "needs root and HAProxy"]
+fn clients_stay_on_the_backup_server_until_that_fails() {
+    let Some(mut site) = Site::start("failover = \"stay\"") else { return };
+    let first = site.client(1);
+    site.fail(&[1], "DUU");
+    site.closes(&first);
+    let second = site.client(2);
+    site.fail(&[], "UUU");
+    let crowd = Vec::from_iter((0..20).map(|_| TcpStream::connect("127.0.2.33:3306").unwrap()));
+    assert!(crowd.iter().all(|client| greeting(client) == 2));
+    site.reload();
+    site.client(2);
+    site.fail(&[], "UUU");
+    site.client(2);
+    assert!(is_open(&second));
+    site.fail(&[2], "UDU");
+    site.closes(&second);
+    site.client(1);
+}
+
+#[test]
+#[ignore = "needs root and HAProxy"]
+fn route_is_unserved_only_when_all_its_servers_fail() {
+    let Some(mut site) = Site::start("") else { return };
+    for (failing, count) in [(0, 0), (0b1110, 1), (0b0110, 0)] {
+        site.failing.store(failing, Ordering::Relaxed);
+        site.until(|site| {
+            site.master()
+                .unserved(&site.instance)
+                .ok()
+                .filter(|all| [all.certainly, all.possibly] == [count; 2])
+        });
+    }
+}

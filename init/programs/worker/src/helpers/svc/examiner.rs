@@ -1,0 +1,198 @@
+//! A thread that examines services, and measures how near they are to their limits.
+//!
+//! Reading thousands of sockets takes long, so it has normal priority, and no start or kill waits for
+//! it.
+
+use std::fs;
+use std::path::PathBuf;
+use std::sync::mpsc::{self, Receiver, RecvTimeoutError, Sender};
+use std::time::Duration;
+
+use kodo_api::{Limit, LimitKind};
+use kodo_node::fact::{Class, EventKind};
+use kodo_node::io::{Finding, ServiceId, Symptom};
+use kodo_processes::channel::Link;
+use kodo_processes::svc::FromSvc;
+use kodo_sys::threads::{self, Doing};
+use kodo_sys::{Result, clock};
+
+use super::cgroup::{Tree, read_number};
+use super::evidence::{Sample, has_moved_on, judge};
+use crate::helpers::Index;
+
+/// The shortest time between the two samples of an examination.
+const WINDOW: Duration = Duration::from_millis(250);
+/// An older sample is from before the present trouble, if the health check runs as often as usual.
+const RECENT: Duration = Duration::from_secs(4);
+/// A sample is kept for this long, because slow requests may not end within [`WINDOW`].
+const KEPT: Duration = Duration::from_secs(120);
+/// A `Serving` finding is cached for this long per socket of the service, up to `VALID_AT_MOST`.
+/// Listing the sockets after each failed check would take processor time from a busy service, and
+/// so make further checks fail.
+const VALID_PER_SOCKET: Duration = Duration::from_millis(1);
+const VALID_AT_MOST: Duration = Duration::from_secs(3);
+/// Interval of the measurements.
+const MEASURE: Duration = Duration::from_secs(5);
+
+/// What the thread knows of a service.
+#[derive(Clone, Debug)]
+pub(super) struct Subject {
+    pub(super) name: String,
+    pub(super) cgroup: PathBuf,
+    pub(super) user: u32,
+    pub(super) open_files: u64,
+    /// Whether it is the built-in web server.
+    pub(super) is_built_in: bool,
+}
+
+pub(super) enum Task {
+    /// Where the measurements go from now on.
+    Admin(Option<Link>),
+    /// All services, by their ids.
+    Setup(Vec<Subject>),
+    Examine(ServiceId, Symptom),
+}
+
+/// Starts the thread, which sends its results to PID 1.
+pub(super) fn start(pid1: Link, tree: Tree) -> Result<Sender<Task>> {
+    let (sender, tasks) = mpsc::channel();
+    let mut examiner = Examiner { pid1, tree, subjects: Vec::new(), last: Vec::new() };
+    std::thread::Builder::new().spawn(move || examiner.serve(&tasks))?;
+    Ok(sender)
+}
+
+struct Examiner {
+    pid1: Link,
+    tree: Tree,
+    subjects: Vec<Subject>,
+    /// The newest sample of each service, its processor time when it last served, and the finding.
+    last: Vec<(ServiceId, Sample, Duration, Finding)>,
+}
+
+impl Examiner {
+    /// Handles tasks until their channel is closed. Sends the result of each examination to PID 1,
+    /// and the use of limits to the admin process every [`MEASURE`].
+    fn serve(&mut self, tasks: &Receiver<Task>) -> Result<()> {
+        let mut due = clock::boottime() + MEASURE;
+        let (mut is_loaded, mut admin) = (false, None);
+        loop {
+            let first = match tasks.recv_timeout(due.saturating_sub(clock::boottime())) {
+                Err(RecvTimeoutError::Disconnected) => return Ok(()),
+                first => first.ok(),
+            };
+            // Of several requests for one service, only the newest counts.
+            let mut wanted = Vec::new();
+            for task in first.into_iter().chain(tasks.try_iter()) {
+                match task {
+                    Task::Admin(link) => admin = link,
+                    Task::Setup(subjects) => self.subjects = subjects,
+                    Task::Examine(id, symptom) => {
+                        wanted.retain(|(other, _)| *other != id);
+                        wanted.push((id, symptom));
+                    }
+                }
+            }
+            let now = clock::boottime();
+            // Load the module after the boot, but before the node is busy. A failure shows in the
+            // examination.
+            if !is_loaded && (now >= due || !wanted.is_empty()) {
+                is_loaded = true;
+                let _ = Index::of_this_kernel().load_with_dependencies("tcp_diag");
+            }
+            self.last.retain(|(_, sample, ..)| now < sample.at + KEPT);
+            // If the process that runs the checks is stopped, their failures prove nothing about
+            // the services. PID 1 restarts that process.
+            wanted.retain(|_| !threads::of(&self.tree.checks()).contains(&Doing::Stopped));
+            for (id, symptom) in wanted {
+                let message = match self.examine(id, symptom) {
+                    Ok(finding) => FromSvc::Examined(id, finding),
+                    Err(error) => FromSvc::Log(
+                        Class::alert(EventKind::InternalError, "svc"),
+                        format!("a service cannot be examined: {error}"),
+                    ),
+                };
+                self.pid1.send(&message)?;
+            }
+            if now >= due {
+                due = now + MEASURE;
+                if let Some(admin) = &mut admin {
+                    admin.offer(&kodo_processes::admin::FromNode::Limits(self.limits()), None);
+                }
+            }
+        }
+    }
+
+    /// Judges a service by two samples that are at least [`WINDOW`] apart, and sleeps if necessary.
+    /// The last sample of a recent examination serves as the first one.
+    fn examine(&mut self, id: ServiceId, symptom: Symptom) -> Result<Finding> {
+        let subject = self.subjects.get(usize::from(id.0)).ok_or(std::io::ErrorKind::NotFound)?;
+        let sample = || Sample::take(&subject.cgroup, &self.tree.checks(), subject.user);
+        let last = self.last.iter().position(|(other, ..)| *other == id);
+        if let Some((_, sample, _, finding @ Finding::Serving { .. })) =
+            last.map(|at| &self.last[at])
+            && clock::boottime()
+                < sample.at + (VALID_PER_SOCKET * sample.sockets()).min(VALID_AT_MOST)
+        {
+            return Ok(*finding);
+        }
+        let last = last.map(|at| self.last.swap_remove(at));
+        let (before, served, earlier) = match last {
+            Some((_, sample, served, _)) if clock::boottime() < sample.at + RECENT => {
+                (sample, served, None)
+            }
+            earlier => {
+                let first = sample()?;
+                let used = first.used;
+                (first, used, earlier.map(|(_, sample, ..)| sample))
+            }
+        };
+        clock::sleep((before.at + WINDOW).saturating_sub(clock::boottime()));
+        let after = sample()?;
+        let finding = match judge(symptom, &before, &after, after.used.saturating_sub(served)) {
+            Finding::Spinning if earlier.is_some_and(|earlier| has_moved_on(&earlier, &after)) => {
+                Finding::Serving { connections: after.held() }
+            }
+            finding => finding,
+        };
+        let is_fruitless = matches!(finding, Finding::Starved | Finding::Spinning);
+        let served = if is_fruitless { served } else { after.used };
+        self.last.push((id, after, served, finding));
+        Ok(finding)
+    }
+
+    /// Measures how much of its limits on open files, processes and memory each running service
+    /// uses, and the memory of all services together.
+    fn limits(&self) -> Vec<Limit> {
+        let mut all = Vec::from_iter(memory_use(&self.tree.services(), ""));
+        for Subject { name, cgroup, open_files, user, is_built_in } in &self.subjects {
+            let processes = fs::read_to_string(cgroup.join("cgroup.procs")).unwrap_or_default();
+            // The size of that directory is the number of open files.
+            let open = |pid| Some(fs::metadata(format!("/proc/{pid}/fd")).ok()?.len());
+            let Some(open) = processes.lines().filter_map(open).max() else { continue };
+            all.push(Limit::new(LimitKind::OpenFiles, name, open, *open_files));
+            let most = kodo_web_server::CONNECTIONS as u64;
+            // Listing the sockets is not worth its cost below half of the connection limit.
+            if *is_built_in && open >= most / 2 {
+                let _ = Index::of_this_kernel().load_with_dependencies("tcp_diag");
+                let used =
+                    super::evidence::open_requests(|listener| listener.user == Some(*user)).ok();
+                all.extend(used.map(|used| Limit::new(LimitKind::Requests, name, used, most)));
+            }
+            let pids =
+                read_number(cgroup, "pids.current", "").zip(read_number(cgroup, "pids.max", ""));
+            all.extend(pids.map(|(used, most)| Limit::new(LimitKind::Processes, name, used, most)));
+            all.extend(memory_use(cgroup, name));
+        }
+        all
+    }
+}
+
+/// Measures a cgroup's memory against its limit, without the cache that the kernel can drop.
+/// Returns `None` if it has no limit.
+fn memory_use(cgroup: &std::path::Path, service: &str) -> Option<Limit> {
+    let most = read_number(cgroup, "memory.max", "")?;
+    let cache = ["active_file", "inactive_file", "slab_reclaimable"];
+    let cache: u64 = cache.iter().filter_map(|key| read_number(cgroup, "memory.stat", key)).sum();
+    let used = read_number(cgroup, "memory.current", "")?.saturating_sub(cache);
+    Some(Limit::new(LimitKind::Memory, service, used, most))
+}

@@ -1,0 +1,532 @@
+//! One service: a cgroup and its main process.
+//!
+//! A service with an OCF agent is controlled over a channel ([`AgentChannel`]). A service with hooks for
+//! its role has a socket pair in each run: its own end and the hooks' end are descriptor
+//! [`CHANNEL`] in both. Programs that do not know it need not use it.
+//!
+//! Hooks, health checks and `before_stop` programs run in the service's cgroup as its user. So a
+//! kill ends them too, and never those of another service.
+
+use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use kodo_config::cluster::{self as config, Agent, Signal};
+use kodo_engine::surface::Reason;
+use kodo_node::Presence;
+use kodo_node::io::{ActError, Action, ProbeError, Token};
+use kodo_processes::channel::CHANNEL;
+use kodo_processes::spawn::{filter, privileged};
+use kodo_processes::svc::{Readiness, RootSetup, ServiceSetup};
+use kodo_settings::backup::{MOUNT, PROGRAM};
+use kodo_sys::Result;
+use kodo_sys::confine::{Confinement, Files, Identity};
+use kodo_sys::process::{self, Give, Send, Spawn};
+use kodo_sys::ready::{self, Listener};
+use kodo_sys::root::{Home, Root};
+use kodo_sys::seqpacket::{self, Channel};
+use kodo_sys::threads::{self, Doing};
+
+use super::agent_channel::AgentChannel;
+use super::cgroup::{Cgroup, Tree, read_number};
+use super::output::Output;
+use super::requests::RequestLog;
+use super::share::{Demand, Share};
+use crate::backup::lease;
+use crate::helpers::volume::MOUNTED;
+
+const EAGAIN: i32 = 11;
+const ENOMEM: i32 = 12;
+const EBUSY: i32 = 16;
+/// Default bytes of each writable directory. They also count as the service's memory.
+const ROOM: u64 = 16 << 20;
+/// The same for a container, whose image was made for a `/tmp` on a disk.
+const CONTAINER_ROOM: u64 = 256 << 20;
+/// The least default bytes of its `/dev/shm`, the same as in container engines.
+const SHARED: u64 = 64 << 20;
+/// Time after a kill in which a service of ordinary size is gone.
+pub(super) const EXIT: Duration = Duration::from_millis(400);
+
+pub(super) struct Service {
+    pub(super) setup: ServiceSetup,
+    pub(super) cgroup: Cgroup,
+    pub(super) share: Share,
+    /// Its main process, while it runs.
+    pub(super) main: Option<process::Child>,
+    /// The kill that is answered when no process can run again, and when to look for that next.
+    pub(super) killed: Option<(Token, Duration)>,
+    /// Its kill was answered, and the kernel is still freeing what its processes had.
+    pub(super) is_exiting: bool,
+    /// The start that waits for the end of that.
+    pub(super) next: Option<(Token, Action)>,
+    pub(super) output: Output,
+    pub(super) requests: RequestLog,
+    pub(super) presence: Presence,
+    /// The hooks' end of their channel to the main process, if that has a role.
+    roles: Option<Channel>,
+    /// Channel to the main process, if it runs an agent.
+    pub(super) agent_channel: Option<AgentChannel>,
+    /// The start that is answered when the main process reports that it is ready.
+    pub(super) awaited: Option<(Token, Listener)>,
+    /// Output of programs that run beside the main process.
+    words: Option<OwnedFd>,
+    /// The programs that run beside the main process.
+    companions: Vec<(Purpose, process::Child)>,
+    /// How often its processes were killed for lack of memory, and how often it reached its own limit.
+    memory_events: [u64; 2],
+}
+
+/// What a program beside the main process does.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// Tells the main process that it is promoted, for this reason, or demoted. Its end is the
+    /// answer.
+    Role(Token, Option<Reason>),
+    /// Checks the service's health. Its end is the answer.
+    Probe(Token),
+    /// Runs before the service gets its stop signal.
+    BeforeStop,
+}
+
+/// The name of a reason in the service's environment.
+fn word(reason: Reason) -> &'static str {
+    match reason {
+        Reason::Start => "START",
+        Reason::Failover => "FAILOVER",
+        Reason::Failback => "FAILBACK",
+        Reason::Move => "MOVE",
+        Reason::Recover => "RECOVER",
+        // Only reasons for a stop. No program is started for them.
+        Reason::Yield => "YIELD",
+        Reason::Shutdown => "SHUTDOWN",
+    }
+}
+
+/// The system's signal for a configured one.
+fn ask(signal: Signal) -> Send {
+    match signal {
+        Signal::Term => Send::Terminate,
+        Signal::Int => Send::Interrupt,
+        Signal::Quit => Send::Quit,
+        Signal::Hup => Send::HangUp,
+        Signal::Usr1 => Send::User1,
+        Signal::Usr2 => Send::User2,
+        Signal::Winch => Send::Window,
+    }
+}
+
+/// The descriptors of a program whose output goes to the log.
+pub(super) fn descriptors<'fd>(
+    output: BorrowedFd<'fd>,
+    channel: Option<BorrowedFd<'fd>>,
+) -> Vec<Give<'fd>> {
+    let all =
+        [(1, output), (2, output)].into_iter().chain(channel.map(|channel| (CHANNEL, channel)));
+    all.map(|(number, descriptor)| Give { number, descriptor }).collect()
+}
+
+/// What a service asks of the node's memory and processors.
+pub(super) fn demand(setup: &ServiceSetup) -> Demand {
+    Demand { bounds: setup.bounds, weight: setup.weight.into() }
+}
+
+/// The default size of `/dev/shm` for a service that may use this much memory.
+fn shared_memory(memory: u64) -> u64 {
+    (memory / 2).max(SHARED.min(memory))
+}
+
+/// Makes a container's `/tmp` writable, unless that would hide files or the volume.
+pub(super) fn add_temporary_directory(root: &mut RootSetup) {
+    const TMP: &str = "/tmp";
+    let path = PathBuf::from(format!("{}{TMP}", root.directory));
+    let mut mounts = root.writable.iter().chain(root.volume.iter().map(|(_, mount)| mount));
+    let is_empty = || path.read_dir().is_ok_and(|mut entries| entries.next().is_none());
+    if root.is_container && !mounts.any(|mount| mount == TMP) && !path.is_symlink() && is_empty() {
+        root.writable.push(TMP.to_owned());
+    }
+}
+
+impl Service {
+    pub(super) fn new(mut setup: ServiceSetup, tree: &Tree) -> Result<Service> {
+        setup.root.iter_mut().for_each(add_temporary_directory);
+        let cgroup = tree.make(&setup.name, setup.bounds)?;
+        Ok(Service {
+            setup,
+            cgroup,
+            share: Share::default(),
+            main: None,
+            killed: None,
+            is_exiting: false,
+            next: None,
+            output: Output::default(),
+            requests: RequestLog::default(),
+            presence: Presence::Absent,
+            roles: None,
+            agent_channel: None,
+            awaited: None,
+            words: None,
+            companions: Vec::new(),
+            memory_events: [0; 2],
+        })
+    }
+
+    /// Changes the settings. Limits take effect at once, the rest at the next start.
+    pub(super) fn renew(&mut self, mut setup: ServiceSetup) -> Result<()> {
+        setup.root.iter_mut().for_each(add_temporary_directory);
+        if setup.directory() != self.setup.directory() {
+            self.output.tail.clear();
+        }
+        self.setup = setup;
+        self.cgroup.bound(self.setup.bounds)
+    }
+
+    /// If it runs in a root of its own: its name, its main process and its writable directories.
+    pub(super) fn writes(&self) -> Option<(&str, i32, &[String])> {
+        let (root, main) = (self.setup.root.as_ref()?, self.main.as_ref()?);
+        Some((&self.setup.name, main.pid, &root.writable))
+    }
+
+    pub(super) fn is_main(&self, pid: i32) -> bool {
+        self.main.as_ref().is_some_and(|main| main.pid == pid)
+    }
+
+    /// Starts the service. Returns true if it was started now; `token` may then be in `awaited`.
+    /// Returns false if it runs already. Fails with `EBUSY` if processes of an earlier run are
+    /// left.
+    pub(super) fn spawn(&mut self, token: Token, reason: Reason) -> Result<bool> {
+        if self.main.is_some() {
+            return Ok(false);
+        }
+        let near_nic = self.setup.root.as_ref().is_some_and(|root| root.stays_near_nic);
+        // A failure only costs speed.
+        let _ = self.cgroup.set_cpuset(near_nic);
+        if !self.cgroup.is_empty() {
+            return Err(std::io::Error::from_raw_os_error(EBUSY));
+        }
+        let (reader, writer) = process::pipe(self.setup.identity.user)?;
+        let mut why = vec![format!("KODO_EVENT={}", word(reason))];
+        let listener = match self.setup.notifies {
+            true => {
+                let (listener, name) = Listener::bind()?;
+                why.push(format!("{}=@{name}", ready::VARIABLE));
+                Some(listener)
+            }
+            false => None,
+        };
+        let wanted = !self.setup.promote.is_empty() || self.setup.agent;
+        let channel = wanted.then(seqpacket::pair);
+        let (ours, own) = channel.transpose()?.unzip();
+        let requests = self
+            .setup
+            .request_log
+            .map(|_| self.requests.open(self.setup.identity.user))
+            .transpose()?;
+        let mut given = descriptors(writer.as_fd(), own.as_ref().map(Channel::as_fd));
+        if let Some((number, pipe)) = self.setup.request_log.zip(requests.as_ref()) {
+            given.retain(|give| give.number != number);
+            given.push(Give { number, descriptor: pipe.as_fd() });
+        }
+        let child = self.run(
+            &self.setup,
+            (&self.setup.program, &self.setup.arguments),
+            &why,
+            &given,
+            &self.cgroup,
+            None,
+        )?;
+        self.awaited = listener.map(|listener| (token, listener));
+        self.words = Some(writer);
+        self.main = Some(child);
+        self.output.open(reader);
+        match ours {
+            Some(channel) if self.setup.agent => {
+                self.agent_channel = Some(AgentChannel::new(channel));
+            }
+            ours => self.roles = ours,
+        }
+        Ok(true)
+    }
+
+    /// Runs a command in a separate instance of the service's root, so that the command survives
+    /// restarts of the service. `variables` are added to its environment.
+    pub(super) fn run_once(
+        &self,
+        setup: &ServiceSetup,
+        command: &[String],
+        variables: &[String],
+        cgroup: &Cgroup,
+        descriptors: &[Give<'_>],
+    ) -> Result<process::Child> {
+        let started = crate::start::arguments(false, &[], command);
+        let program = match command.first() {
+            Some(first) if first == Agent::RUNNER => (Agent::RUNNER, command),
+            _ => (config::Root::STARTER, &started[..]),
+        };
+        self.run(setup, program, variables, descriptors, cgroup, None)
+    }
+
+    /// Runs a program as this service's user. It gets the root of the process
+    /// `beside` which it runs, or a new one.
+    fn run(
+        &self,
+        setup: &ServiceSetup,
+        (program, arguments): (&str, &[String]),
+        why: &[String],
+        descriptors: &[Give<'_>],
+        cgroup: &Cgroup,
+        beside: Option<&process::Child>,
+    ) -> Result<process::Child> {
+        let mut environment =
+            vec![format!("KODO_NODE={}", setup.node), format!("KODO_SERVICE={}", setup.name)];
+        environment.extend_from_slice(why);
+        let root = setup.root.as_ref();
+        match root {
+            Some(root) => {
+                environment.extend(self.share.variables());
+                environment.extend(root.environment.iter().map(|pair| pair.expose().to_owned()));
+            }
+            None => environment.push("PATH=/".to_owned()),
+        }
+        let mut directory = root.map_or("/", |root| &root.work);
+        if program == config::Root::STARTER && root.is_some_and(|root| root.works_on_volume) {
+            environment.push(format!("{}={directory}", crate::start::DIRECTORY));
+            directory = "/";
+        }
+        // Other programs in a backup's root are an operator's own. They take no lease, so their locks in
+        // the repository must not have the host name whose locks the backup program removes.
+        let is_backup_program = arguments.iter().any(|argument| argument == PROGRAM);
+        let backup = root.and_then(|root| root.backup.as_ref());
+        let home = root.map(|root| Root {
+            directory: PathBuf::from(&root.directory),
+            writable: root.writable.iter().map(PathBuf::from).collect(),
+            room: root.writable_size.unwrap_or(if root.is_container {
+                CONTAINER_ROOM
+            } else {
+                ROOM
+            }),
+            executes_writable: root.is_container,
+            shared: root.shared_memory.unwrap_or_else(|| {
+                shared_memory(setup.bounds.memory.unwrap_or_else(kodo_sys::memory::total))
+            }),
+            own_program: [Agent::RUNNER, config::Root::STARTER]
+                .into_iter()
+                .find(|own| program == *own)
+                .map(PathBuf::from),
+            shown: match backup {
+                Some(source) => Some((lease::directory(&source.volume), MOUNT.to_owned())),
+                None => root.volume.clone(),
+            }
+            .map(|(directory, at)| (Path::new(MOUNTED).join(directory), PathBuf::from(at))),
+            hidden: PathBuf::from(MOUNTED),
+            host_name: backup.filter(|_| is_backup_program).map(|source| source.host.clone()),
+            read_only_proc: backup.is_some(),
+        });
+        Spawn {
+            program: Path::new(program),
+            environment: &environment,
+            directory: Path::new(directory),
+            home: match (&home, beside) {
+                (None, _) => Home::Ours,
+                (Some(_), Some(main)) => Home::With(main.pidfd.as_fd()),
+                (Some(root), None) => Home::Own(root),
+            },
+            cgroup: Some(cgroup.directory.as_fd()),
+            confinement: Some(Confinement {
+                identity: Identity {
+                    user: setup.identity.user,
+                    group: setup.identity.group,
+                    groups: setup.identity.groups.clone(),
+                },
+                low_ports: setup.low_port,
+                network_admin: false,
+                foreign_files: backup.is_some(),
+                reach: match (&setup.reads, root) {
+                    // It sees only its own root.
+                    (_, Some(_)) => Files::All,
+                    (Some(directory), None) => Files::Below(process::open_directory(directory)?),
+                    (None, None) => Files::Nothing,
+                },
+                network: true,
+                files: setup.open_files,
+                // Its cgroup has the limit. This one would also count its jobs, and other services.
+                processes: None,
+                filter: setup.filter.as_deref().map(filter).transpose()?,
+            }),
+            oom_score: if backup.is_some() && cgroup.path != self.cgroup.path { 1000 } else { 500 },
+            ..privileged(arguments, descriptors)
+        }
+        .start()
+    }
+
+    /// Promotes the service for the given reason, or demotes it if `promoted` is `None`, through
+    /// its agent or its hook. `token` is answered when the service has taken the role. For a hook,
+    /// returns the descriptor that signals its exit. Fails with `EBUSY` during another change of
+    /// role.
+    pub(super) fn send_role(
+        &mut self,
+        token: Token,
+        promoted: Option<Reason>,
+    ) -> std::result::Result<Option<BorrowedFd<'_>>, ActError> {
+        if let Some(agent_channel) = &mut self.agent_channel {
+            return agent_channel.send_role(token, promoted.is_some()).map(|()| None);
+        }
+        let is_role_hook = |purpose: Purpose| matches!(purpose, Purpose::Role(..));
+        if self.companions.iter().any(|(purpose, _)| is_role_hook(*purpose)) {
+            return Err(ActError::Errno(EBUSY));
+        }
+        self.accompany(Purpose::Role(token, promoted))?;
+        Ok(self.newest())
+    }
+
+    /// Asks the main process for its health, or runs the health check. Then returns the descriptor
+    /// that signals its end, and `token` is answered. A check that still runs is killed, because
+    /// nobody waits for it.
+    pub(super) fn ask(
+        &mut self,
+        token: Token,
+    ) -> std::result::Result<Option<BorrowedFd<'_>>, ProbeError> {
+        if let Some(agent_channel) = &mut self.agent_channel {
+            return agent_channel.probe(token).map(|()| None);
+        }
+        let checks = |purpose: Purpose| matches!(purpose, Purpose::Probe(_));
+        let old = self.companions.iter().position(|(purpose, _)| checks(*purpose));
+        if let Some(at) = old {
+            // This fails only if the process is gone.
+            let _ = process::kill_session(&self.companions.swap_remove(at).1);
+        }
+        let asked = self.accompany(Purpose::Probe(token));
+        asked.map_err(|error| match error {
+            ActError::Errno(EAGAIN | ENOMEM) => ProbeError::NotRun,
+            _ => ProbeError::Refused,
+        })?;
+        Ok(self.newest())
+    }
+
+    /// Runs a program beside the main process. Fails if either is missing, or if the kernel allows
+    /// the service no further process.
+    fn accompany(&mut self, purpose: Purpose) -> std::result::Result<(), ActError> {
+        let main = self.main.as_ref().zip(self.words.as_ref());
+        let (main, words) = main.ok_or(ActError::Absent)?;
+        let setup = &self.setup;
+        let (program, why) = match purpose {
+            Purpose::Role(_, Some(reason)) => {
+                let reason = format!("KODO_REASON={}", word(reason));
+                (&setup.promote, vec!["KODO_EVENT=PROMOTE".to_owned(), reason])
+            }
+            Purpose::Role(_, None) => (&setup.demote, vec!["KODO_EVENT=DEMOTE".to_owned()]),
+            Purpose::Probe(_) => (&setup.probe, Vec::new()),
+            Purpose::BeforeStop => (&setup.before_stop, vec!["KODO_EVENT=STOP".to_owned()]),
+        };
+        let path = program.first().ok_or(ActError::Absent)?;
+        let channel = match purpose {
+            Purpose::Role(..) => Some(self.roles.as_ref().ok_or(ActError::Absent)?.as_fd()),
+            Purpose::Probe(_) | Purpose::BeforeStop => None,
+        };
+        let run = self.run(
+            setup,
+            (path, program),
+            &why,
+            &descriptors(words.as_fd(), channel),
+            &self.cgroup,
+            Some(main),
+        );
+        let child = run.map_err(|error| ActError::Errno(kodo_sys::errno(&error)))?;
+        self.companions.push((purpose, child));
+        Ok(())
+    }
+
+    /// Signals the end of the program that was started last beside the main process.
+    fn newest(&self) -> Option<BorrowedFd<'_>> {
+        self.companions.last().map(|(_, child)| child.pidfd.as_fd())
+    }
+
+    /// What this process did beside the main process, if it did.
+    pub(super) fn companion_ended(&mut self, pid: i32) -> Option<Purpose> {
+        let mut companions = self.companions.iter();
+        let at = companions.position(|(_, child)| child.pid == pid)?;
+        Some(self.companions.swap_remove(at).0)
+    }
+
+    /// The main process has ended. If a hook still runs, its request is answered when it ends.
+    pub(super) fn main_ended(&mut self) {
+        (self.main, self.words, self.roles) = (None, None, None);
+    }
+
+    /// Returns a message for the log if the kernel has killed the service for lack of memory since
+    /// the last call.
+    pub(super) fn take_oom_message(&mut self) -> Option<String> {
+        let event = |key| read_number(&self.cgroup.path, "memory.events", key).unwrap_or(0);
+        let (kills, limit_hits) = (event("oom_kill "), event("oom "));
+        let [old_kills, old_limit_hits] =
+            std::mem::replace(&mut self.memory_events, [kills, limit_hits]);
+        let cause = match limit_hits > old_limit_hits {
+            true => "it has reached its limit: raise `memory`, unless it leaks",
+            false => {
+                "the services have used all of it: see `kodo processes`, and set `memory` or add some"
+            }
+        };
+        (kills > old_kills)
+            .then(|| format!("service {} was killed for lack of memory; {cause}", self.setup.name))
+    }
+
+    /// Asks the main process to end, or to stop its agent. Succeeds if there is none. If a
+    /// `before_stop` program has to run first, starts it and returns the descriptor that signals
+    /// its end.
+    pub(super) fn terminate(&mut self) -> Result<Option<BorrowedFd<'_>>> {
+        if let Some(agent_channel) = &mut self.agent_channel {
+            return agent_channel.stop().map(|()| None);
+        }
+        let stops = |(purpose, _): &(Purpose, _)| *purpose == Purpose::BeforeStop;
+        if self.companions.iter().any(stops) {
+            return Ok(None);
+        }
+        match self.accompany(Purpose::BeforeStop) {
+            Ok(()) => Ok(self.newest()),
+            Err(_) => self.signal().map(|()| None),
+        }
+    }
+
+    /// Sends the main process its stop signal.
+    pub(super) fn signal(&self) -> Result<()> {
+        self.main
+            .as_ref()
+            .map_or(Ok(()), |main| process::signal(&main.pidfd, ask(self.setup.stop_signal)))
+    }
+
+    /// Checks whether the main process handles its reload signal, and sends the signal if that
+    /// readiness is at least `needed`. Returns the readiness, or `None` if there is no process or
+    /// no reload signal, or if sending fails.
+    pub(super) fn reload(&self, needed: Readiness) -> Option<Readiness> {
+        let (main, signal) = self.main.as_ref().zip(self.setup.reload_signal.map(ask))?;
+        let found = match process::disposition(main, signal) {
+            process::Disposition::Ignored => Readiness::Ignores,
+            process::Disposition::Default => Readiness::NoHandler,
+            process::Disposition::Handled => Readiness::Handles,
+        };
+        if found >= needed {
+            process::signal(&main.pidfd, signal).ok()?;
+        }
+        Some(found)
+    }
+
+    /// Kills all its processes. `token` is answered when none can run again.
+    pub(super) fn kill(&mut self, token: Token) -> Result<()> {
+        self.cgroup.kill()?;
+        self.killed = Some((token, kodo_sys::clock::boottime() + EXIT));
+        Ok(())
+    }
+
+    /// Whether a killed process is inside a system call that no signal ends. All others never run
+    /// their program again, however long it takes to close their sockets and free their memory.
+    pub(super) fn resists_kill(&self) -> bool {
+        threads::of(&self.cgroup.path).contains(&Doing::Blocked)
+    }
+
+    /// Kills the main process only.
+    pub(super) fn kill_main(&self) {
+        if let Some(main) = &self.main {
+            // This fails only if the process is gone.
+            let _ = process::signal(&main.pidfd, Send::Kill);
+        }
+    }
+}

@@ -1,0 +1,358 @@
+//! The volume helper: the data of groups, and heartbeats over a shared disk.
+//!
+//! It sets each volume up, mounts it on the node that the engine chooses, and reports its state
+//! here. Everything may hang for as long as a disk does. So each volume has a thread of its own,
+//! which carries out its [`Order`]s one after the other. Each kind has a module: [`mirror`],
+//! [`shared`] and [`synced`]. A second thread serves exports, imports and backups: [`archive`].
+
+mod archive;
+mod disk;
+mod durable;
+mod file_system;
+mod format;
+mod heartbeat;
+mod hold;
+mod job_records;
+mod mapping;
+mod mirror;
+mod own_files;
+mod partition;
+mod repair;
+mod shared;
+mod snapshot;
+mod superblock;
+mod synced;
+mod trim;
+mod usage;
+
+use std::os::fd::{AsFd as _, BorrowedFd};
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{Sender, channel};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::Duration;
+
+use kodo_api::VolumeAction;
+use kodo_engine::surface::Reason;
+use kodo_node::fact::{Class, EventKind};
+use kodo_node::io::{ActError, Action, CopyState, CopyStatus, Token, VolumeFacts, VolumeId};
+use kodo_settings::disks::Refusal;
+use kodo_settings::volume::FileSystem;
+use kodo_sys::Result;
+use kodo_sys::seqpacket::Channel;
+
+use self::archive::Archives;
+
+pub(crate) use self::archive::child::run as archive_child;
+pub(super) use self::disk::has_replica;
+pub(super) use self::format::is_blank;
+use self::mapping::Mapping;
+use self::mirror::Mirror;
+pub(crate) use self::mirror::question::{KERNEL, ask};
+use self::repair::Repair;
+pub(crate) use self::synced::child as sync_child;
+use super::block_devices::{Next, Storage};
+use super::tools;
+use kodo_processes::channel::DATAGRAM;
+use kodo_processes::channel::Link;
+use kodo_processes::storage::{Question, Reply};
+use kodo_processes::volume::{FromVolume, Secrets, Situation, StoreSetup, ToVolume, VolumeSetup};
+
+/// Volumes are mounted below this directory. It is a mount point, which services leave behind with
+/// everything below it.
+pub(crate) const MOUNTED: &str = "/run/volume";
+/// The error for PID 1. The log has the reason.
+const FAILED: ActError = ActError::Errno(5);
+
+/// An order for the thread of a volume.
+enum Order {
+    /// Partitions came or went.
+    Look,
+    Mount(Token, Reason),
+    Unmount(Token),
+    Operator(Token, VolumeAction),
+    /// A question of the storage helper.
+    Ask(Question, Asker),
+}
+
+/// The channel on which the storage helper waits for a reply.
+struct Asker(Link);
+
+impl Asker {
+    /// Does nothing if the helper has stopped waiting: the operator has been told of a refusal.
+    fn reply(mut self, reply: impl FnOnce() -> Reply) {
+        if matches!(self.0.is_readable_within(Some(Duration::ZERO)), Ok(false)) {
+            let _ = self.0.send(&reply());
+        }
+    }
+}
+
+/// The thread of a volume.
+struct Worker {
+    orders: Sender<Order>,
+    mirror: Option<Arc<Mirror>>,
+    volume: Volume,
+}
+
+pub(crate) fn run(mut pid1: Link) -> Result<()> {
+    let Some((ToVolume::Setup(setups, secrets, heartbeat), _)) = pid1.receive()? else {
+        return Ok(());
+    };
+    let mut storage = Storage::new(&pid1)?;
+    let channel = Channel::from_fd(pid1.as_fd().try_clone_to_owned()?);
+    let node = Arc::new(Node { channel, secrets: Mutex::new(secrets) });
+    std::fs::create_dir_all(tools::LOCKS)?;
+    file_system::prepare()?;
+    if setups.iter().flatten().any(|setup| !matches!(setup.store, StoreSetup::Synced(_))) {
+        file_system::limit_dirty_memory()?;
+    }
+    if let Some(setup) = heartbeat {
+        let node = Arc::clone(&node);
+        thread::spawn(move || heartbeat::run(&setup, &node));
+    }
+    let numbered = setups.into_iter().zip((0..).map(VolumeId));
+    let workers: Vec<Option<Worker>> =
+        numbered.map(|(setup, id)| Some(Worker::start(id, setup?, &node, &mut storage))).collect();
+    for trouble in storage.troubles.drain(..) {
+        node.say(&FromVolume::Log(Class::alert(EventKind::DiskError, ""), trouble));
+    }
+    mirror::question::listen(
+        workers.iter().flatten().filter_map(|worker| worker.mirror.clone()).collect(),
+    )?;
+    let worker = |id: VolumeId| workers.get(usize::from(id.0))?.as_ref();
+    let order = |id, order| worker(id).is_some_and(|worker| worker.order(order));
+    while let Some(next) = storage.next(&mut pid1)? {
+        let Next::Asked(request, attached) = next else {
+            for worker in workers.iter().flatten() {
+                worker.order(Order::Look);
+            }
+            continue;
+        };
+        match request {
+            ToVolume::Act(token, Action::Mount(id, why)) if order(id, Order::Mount(token, why)) => {
+            }
+            ToVolume::Act(token, Action::Unmount(id)) => {
+                // A volume that is never used here is not mounted.
+                if !order(id, Order::Unmount(token)) {
+                    node.say(&FromVolume::Done(token, Ok(())));
+                }
+            }
+            ToVolume::Act(token, _) => node.say(&FromVolume::Done(token, Err(ActError::Absent))),
+            ToVolume::Obey(token, id, action) => {
+                order(id, Order::Operator(token, action));
+            }
+            ToVolume::GoAlone(id, question) => {
+                if let Some(mirror) = worker(id).and_then(|worker| worker.mirror.as_ref()) {
+                    mirror.go_alone(question);
+                }
+            }
+            ToVolume::Archive(id, relayed) => {
+                if let Some((worker, memory)) = worker(id).zip(attached) {
+                    worker.volume.archives.relay(relayed, memory);
+                }
+            }
+            ToVolume::Job(id, title, record) => {
+                if let Some(worker) = worker(id) {
+                    worker.volume.archives.store_job(title, record);
+                }
+            }
+            ToVolume::Ask(id, question) => {
+                if let Some(channel) = attached {
+                    order(id, Order::Ask(question, Asker(channel.into())));
+                }
+            }
+            ToVolume::Situation(id, situation) => {
+                if let Some(worker) = worker(id) {
+                    *worker.volume.situation() = situation;
+                }
+            }
+            ToVolume::Secrets(secrets) | ToVolume::Setup(_, secrets, _) => {
+                *node.secrets() = secrets;
+            }
+        }
+    }
+    Ok(())
+}
+
+impl Worker {
+    fn start(id: VolumeId, setup: VolumeSetup, node: &Arc<Node>, storage: &mut Storage) -> Worker {
+        let (orders, received) = channel();
+        let (archives, events) = Archives::new();
+        let volume = Volume {
+            id,
+            file_system: setup.partition().map(|it| it.file_system).unwrap_or_default(),
+            name: setup.name,
+            start_timeout: setup.start_timeout,
+            durable: setup.durable,
+            owners: setup.owners,
+            node: Arc::clone(node),
+            archives,
+            mapping: Mapping::of(id),
+            holds: Arc::default(),
+            wanted: Arc::default(),
+            situation: Arc::default(),
+            repair: Repair::default(),
+        };
+        let shared = volume.clone();
+        let own = volume.clone();
+        thread::spawn(move || archive::serve(&own, &events));
+        if setup.has_backup
+            && let Err(error) = archive::lease::listen(&volume)
+        {
+            volume.alert(&format!("its backups cannot be set up: {error}"));
+        }
+        // A module that needs a checksum does not name the module that computes it.
+        let modules = ["crc32c_generic", "dm_snapshot", volume.file_system.name()];
+        let mut mirror = None;
+        match setup.store {
+            StoreSetup::Mirrored(setup) => {
+                storage.require(&modules);
+                storage.require(&["drbd"]);
+                let own = Arc::clone(mirror.insert(Mirror::new(volume, setup)));
+                thread::spawn(move || own.serve(&received))
+            }
+            StoreSetup::Shared(setup) => {
+                storage.require(&modules);
+                thread::spawn(move || shared::serve(&volume, &setup, &received))
+            }
+            StoreSetup::Synced(setup) => {
+                thread::spawn(move || synced::serve(&volume, &setup, &received))
+            }
+        };
+        Worker { orders, mirror, volume: shared }
+    }
+
+    /// Passes an order on. It is carried out after those before it.
+    fn order(&self, order: Order) -> bool {
+        if let Order::Mount(..) | Order::Unmount(_) = order {
+            self.volume.wanted.store(matches!(order, Order::Mount(..)), Ordering::Relaxed);
+        }
+        // The volume's thread is busy with that repair.
+        if let Order::Ask(Question::RepairProgress(line), asker) = order {
+            asker.reply(|| Ok(self.volume.repair.progress(line)));
+            return true;
+        }
+        match (&order, &self.mirror) {
+            (Order::Unmount(_), Some(mirror)) => mirror.interrupt(),
+            // The volume's thread may wait for the answer that this order gives.
+            (Order::Operator(token, VolumeAction::Vouch), Some(mirror))
+                if mirror.vouch_while_asking(*token) =>
+            {
+                return true;
+            }
+            _ => {}
+        }
+        self.orders.send(order).is_ok()
+    }
+}
+
+/// What all threads share.
+struct Node {
+    /// The way to PID 1.
+    channel: Channel,
+    secrets: Mutex<Secrets>,
+}
+
+impl Node {
+    fn secrets(&self) -> MutexGuard<'_, Secrets> {
+        self.secrets.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    fn say(&self, message: &FromVolume) {
+        self.say_with(message, None);
+    }
+
+    fn say_with(&self, message: &FromVolume, attached: Option<BorrowedFd<'_>>) {
+        let mut buffer = [0; DATAGRAM];
+        if let Ok(bytes) = kodo_processes::channel::encode(message, &mut buffer) {
+            // If PID 1 is gone, so is this node.
+            let _ = self.channel.send_waiting(bytes, attached);
+        }
+    }
+}
+
+/// The result of a step. The error is for operators.
+type Outcome<T = ()> = std::result::Result<T, String>;
+
+/// A volume of any kind, for reports to PID 1.
+#[derive(Clone)]
+struct Volume {
+    id: VolumeId,
+    name: String,
+    file_system: FileSystem,
+    start_timeout: Duration,
+    durable: Vec<String>,
+    owners: Vec<(String, (u32, u32))>,
+    node: Arc<Node>,
+    archives: Archives,
+    mapping: Mapping,
+    holds: hold::Holds,
+    /// The newest order was to mount, not to unmount.
+    wanted: Arc<AtomicBool>,
+    situation: Arc<Mutex<Situation>>,
+    repair: Repair,
+}
+
+impl Volume {
+    fn situation(&self) -> MutexGuard<'_, Situation> {
+        self.situation.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Raises a lasting problem of the volume, or with `None` ends it.
+    fn fault(&self, reason: kodo_api::Reason, cause: Option<String>) {
+        self.node.say(&FromVolume::Fault(reason, self.name.clone(), cause));
+    }
+
+    /// The refusal to destroy a partition that is mounted.
+    fn in_use(&self, place: &str) -> Refusal {
+        Refusal::new(
+            format!("volume {} is in use on {place}", self.name),
+            "`kodo standby` that node first; with a shared disk, all of its nodes",
+        )
+    }
+
+    /// The refusal to destroy data that may exist nowhere else.
+    fn may_be_last(&self) -> Refusal {
+        Refusal::new(
+            format!(
+                "the partition that it has for volume {} may hold the only current data",
+                self.name
+            ),
+            format!(
+                "wait until `kodo volume {}` shows two replicas in sync. Only if that data is no longer wanted: `kodo disk erase --last-replica`",
+                self.name
+            ),
+        )
+    }
+
+    fn log(&self, class: Class, text: &str) {
+        self.node.say(&FromVolume::Log(class, format!("volume {}: {text}", self.name)));
+    }
+
+    fn alert(&self, text: &str) {
+        self.log(Class::alert(EventKind::VolumeError, &self.name), text);
+    }
+
+    /// Answers an order to mount or unmount.
+    fn done(&self, token: Token, result: Outcome) {
+        let result = result.inspect_err(|why| self.alert(why));
+        self.node.say(&FromVolume::Done(token, result.map_err(|_| FAILED)));
+    }
+
+    /// Answers an operator. Returns whether the order has begun.
+    fn obeyed(&self, token: Token, result: Outcome) -> bool {
+        let begun = result.is_ok();
+        self.node.say(&FromVolume::Obeyed(token, result));
+        begun
+    }
+
+    fn facts(&self, facts: VolumeFacts) {
+        self.node.say(&FromVolume::Facts(self.id, facts));
+    }
+
+    /// Reports whether a volume without a partner can be used here.
+    fn usable(&self, yes: bool) {
+        let state = if yes { CopyState::Alone } else { CopyState::Unusable };
+        self.node.say(&FromVolume::Copy(self.id, CopyStatus { state, ..CopyStatus::default() }, 0));
+    }
+}

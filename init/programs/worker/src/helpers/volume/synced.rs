@@ -1,0 +1,227 @@
+//! A synced directory: a volume in memory, which `kodo-sync` keeps the same on all its nodes.
+//!
+//! That reads the network and a service's files. So it runs in a child, as the user of the files,
+//! with a root that contains nothing else. This thread tells the child what to do in each round.
+
+use std::fs;
+use std::io::Error;
+use std::net::{IpAddr, Ipv6Addr, SocketAddr, TcpListener};
+use std::path::{Path, PathBuf};
+use std::sync::mpsc::{Receiver, RecvTimeoutError};
+use std::time::Duration;
+
+use kodo_engine::surface::Reason;
+use kodo_node::fact::Class;
+use kodo_node::io::{VolumeFacts, VolumeKind};
+use kodo_processes::Process;
+use kodo_processes::channel::Link;
+use kodo_processes::spawn::{self, Place};
+use kodo_processes::volume::SyncSetup;
+use kodo_sync::{CURRENT, Replica, Round};
+use kodo_sys::confine::Identity;
+use kodo_sys::mount::{Guard, mount};
+use kodo_sys::process::Child;
+use kodo_sys::root::Root;
+use kodo_sys::{Result, clock, seqpacket};
+
+use super::{MOUNTED, Order, Outcome, Volume, file_system};
+
+/// Time between two rounds.
+const ROUND: Duration = Duration::from_secs(1);
+/// So many failed rounds in a row are an alert. Files that change while they are copied cause fewer.
+const FAILURES: u32 = 15;
+/// Time for the other nodes to fetch the last changes, because this one may be about to halt.
+const HAND_OVER: Duration = Duration::from_secs(5);
+/// Versions from the same node are logged at most this often, because one may come each second.
+const LOG_PAUSE: Duration = Duration::from_secs(10 * 60);
+/// The child's root, and in it this program and the directory's memory.
+const ROOT: &str = "/run/sync";
+const PROGRAM: &str = "/worker";
+const HOME: &str = "/home";
+
+/// Runs the unprivileged child process: performs each round of synchronization that its parent
+/// requests, and answers with the result and the source of any new version.
+pub(crate) fn child(mut parent: Link) -> Result<()> {
+    let Some((SyncSetup { size, peers, .. }, _)) = parent.receive()? else { return Ok(()) };
+    let port = peers.first().map_or(0, SocketAddr::port);
+    let listener = TcpListener::bind((Ipv6Addr::UNSPECIFIED, port))?;
+    let mut replica = Replica::open(Path::new(HOME), size, listener, peers)?;
+    // This thread answers pings during a long round.
+    let ((ask, asked), mut requests) = (std::sync::mpsc::channel(), parent.try_clone()?);
+    std::thread::Builder::new().spawn(move || {
+        while requests
+            .expect::<(Round, Vec<kodo_settings::Secret>)>()
+            .is_ok_and(|(round, _)| ask.send(round).is_ok())
+        {}
+    })?;
+    for (round, secrets) in asked {
+        let done = replica.round(round, &secrets).map_err(|error| error.to_string());
+        parent.send(&(done, replica.take_source()))?;
+    }
+    Ok(())
+}
+
+pub(super) fn serve(volume: &Volume, setup: &SyncSetup, orders: &Receiver<Order>) {
+    let apart_since = Some(Duration::ZERO);
+    let facts = VolumeFacts { kind: VolumeKind::Synced, apart_since, ..VolumeFacts::default() };
+    volume.facts(facts);
+    let home = match prepare(&volume.name, setup) {
+        Ok(home) => home,
+        Err(error) => return volume.alert(&format!("it cannot be created: {error}")),
+    };
+    volume.usable(true);
+    let mut synced = Synced { volume, setup, home, child: None, facts, failures: 0, logged: None };
+    let mut regular = Round::Follow;
+    loop {
+        match orders.recv_timeout(ROUND) {
+            Ok(Order::Mount(token, why)) => {
+                let taken = synced.take(why);
+                regular = if taken.is_ok() { Round::Own } else { Round::Follow };
+                volume.done(token, taken);
+            }
+            Ok(Order::Unmount(token)) => {
+                if std::mem::replace(&mut regular, Round::Follow) == Round::Own
+                    && let Err(why) = synced.release()
+                {
+                    volume.alert(&format!("its last changes may be lost: {why}"));
+                }
+                volume.done(token, Ok(()));
+            }
+            Ok(Order::Operator(token, _)) => {
+                volume.obeyed(token, Err("a synced directory has no such action".to_owned()));
+            }
+            Ok(Order::Ask(..)) => {}
+            // The round has counted its failure.
+            Ok(Order::Look) | Err(RecvTimeoutError::Timeout) => drop(synced.round(regular)),
+            Err(RecvTimeoutError::Disconnected) => return,
+        }
+    }
+}
+
+/// Makes the child's root and the directory's memory. Returns where that is.
+fn prepare(name: &str, setup: &SyncSetup) -> Result<PathBuf> {
+    for directory in ["/dev", "/proc", HOME] {
+        fs::create_dir_all(format!("{ROOT}{directory}"))?;
+    }
+    fs::write(format!("{ROOT}{PROGRAM}"), "")?;
+    let home = file_system::place(&format!("{name}.versions"));
+    fs::create_dir_all(&home)?;
+    // Room for the present version, the next one, and their number.
+    let ((user, group), size) = (setup.owner, 2 * setup.size + (64 << 10));
+    let options = format!("mode=0700,uid={user},gid={group},size={size}");
+    mount("tmpfs", &home, &options, Guard::Strict)?;
+    std::os::unix::fs::symlink(home.join(CURRENT), file_system::place(name))?;
+    Ok(home)
+}
+
+struct Synced<'a> {
+    volume: &'a Volume,
+    setup: &'a SyncSetup,
+    home: PathBuf,
+    child: Option<(Child, Link)>,
+    facts: VolumeFacts,
+    /// Failed rounds in a row.
+    failures: u32,
+    /// The source of the last version that was logged, and when.
+    logged: Option<(IpAddr, Duration)>,
+}
+
+impl Synced<'_> {
+    fn take(&mut self, why: Reason) -> Outcome {
+        if matches!(why, Reason::Move | Reason::Failback) && self.facts.apart_since.is_some() {
+            // The last holder lives, and would lose its files to the ones here.
+            self.round(Round::Follow)?;
+        }
+        self.round(Round::Take).or_else(|_| self.round(Round::Take))
+    }
+
+    fn release(&mut self) -> Outcome {
+        self.logged = None;
+        self.round(Round::Release)?;
+        let end = clock::boottime() + HAND_OVER;
+        loop {
+            match self.ask(Round::Confirm).map_err(|error| error.to_string())? {
+                Err(_) if clock::boottime() < end => clock::sleep(ROUND / 10),
+                done => return done.map(drop),
+            }
+        }
+    }
+
+    /// Has a round done, and reports the state after it.
+    fn round(&mut self, round: Round) -> Outcome {
+        let done = self.ask(round).unwrap_or_else(|error| {
+            self.child.take().into_iter().for_each(|(process, _)| process.end());
+            let why = format!("its process failed: {error}");
+            if self.failures == 0 {
+                self.volume.log(Class::WARN, &why);
+            }
+            Err(why)
+        });
+        match &done {
+            Ok(size) => {
+                (self.facts.size, self.facts.apart_since) = (*size, None);
+                if std::mem::take(&mut self.failures) >= FAILURES {
+                    self.volume.log(Class::INFO, "in sync again");
+                }
+            }
+            Err(why) => {
+                self.failures = self.failures.saturating_add(1);
+                if self.failures == FAILURES {
+                    let began = clock::boottime().saturating_sub(FAILURES * ROUND);
+                    self.facts.apart_since.get_or_insert(began);
+                    self.volume.alert(&format!("not in sync: {why}"));
+                }
+            }
+        }
+        self.volume.facts(self.facts);
+        done.map(drop)
+    }
+
+    fn ask(&mut self, round: Round) -> Result<Outcome<u64>> {
+        let child = self.child.take().map_or_else(|| self.start(), Ok)?;
+        let (_, link) = self.child.insert(child);
+        let secrets = self.volume.node.secrets().replication.clone();
+        link.send(&(round, secrets))?;
+        let (answer, source) = spawn::answer(Process::Sync, link)?;
+        self.log_version(source);
+        // A link in its place would show services another directory of this node.
+        match fs::symlink_metadata(self.home.join(CURRENT))?.is_dir() {
+            true => Ok(answer),
+            false => Err(Error::other("it has removed the directory")),
+        }
+    }
+
+    fn log_version(&mut self, source: Option<IpAddr>) {
+        let now = clock::boottime();
+        let is_news = |source: &IpAddr| {
+            self.logged.is_none_or(|(last, at)| last != *source || now >= at + LOG_PAUSE)
+        };
+        if let Some(source) = source.filter(is_news) {
+            self.logged = Some((source, now));
+            self.volume
+                .log(Class::INFO, &format!("replacing its files with the version from {source}"));
+        }
+    }
+
+    fn start(&self) -> Result<(Child, Link)> {
+        let (ours, theirs) = seqpacket::pair()?;
+        let mut link = Link::new(ours);
+        link.send(self.setup)?;
+        let root = Root {
+            directory: ROOT.into(),
+            writable: Vec::new(),
+            room: 0,
+            shared: 4096,
+            own_program: Some(PROGRAM.into()),
+            shown: Some((self.home.clone(), HOME.into())),
+            hidden: MOUNTED.into(),
+            host_name: None,
+            read_only_proc: false,
+            executes_writable: false,
+        };
+        let (user, group) = self.setup.owner;
+        let owner = Some((&root, Identity { user, group, groups: Vec::new() }));
+        let process = spawn::start(Process::Sync, &theirs, Place { owner, ..Place::default() })?;
+        Ok((process, link))
+    }
+}

@@ -1,0 +1,181 @@
+//! The state that all requests and background tasks share, and the status that is made from it.
+
+use std::collections::BTreeMap;
+use std::net::SocketAddr;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::time::SystemTime;
+
+use kodo_api::{self as api, Clock};
+use kodo_engine::surface::Level;
+use kodo_node::fact::Class;
+use kodo_node::io::{Reply, Request};
+use kodo_settings::admin::TlsMode;
+use kodo_transport::tls::{Identity, Validity};
+use tokio::sync::Semaphore;
+use tokio_rustls::TlsAcceptor;
+
+use crate::events::{Events, log_to_console};
+use crate::http::reply::Failure;
+use crate::node::Node;
+use crate::pollers::others::Heard;
+use crate::pollers::proxies;
+use crate::pollers::reports::Reports;
+use crate::stores::journal::Journal;
+use crate::stores::load::Histories;
+use crate::{AdminConfig, limits};
+
+/// State that all requests share.
+pub(crate) struct App {
+    settings: Mutex<(Arc<AdminConfig>, Option<Arc<Tls>>)>,
+    pub(crate) node: Arc<Node>,
+    pub(crate) events: Arc<Events>,
+    /// Answers of the other nodes.
+    pub(crate) heard: Heard,
+    /// The last challenge of each other node; `None` if its release has none.
+    pub(crate) challenges: Mutex<BTreeMap<SocketAddr, Option<String>>>,
+    /// One permit for each byte that large bodies may still take.
+    pub(crate) body_room: Arc<Semaphore>,
+    pub(crate) journal: Mutex<Journal>,
+    pub(crate) reports: Mutex<Reports>,
+    pub(crate) history: Mutex<Histories>,
+    pub(crate) down: Mutex<proxies::Down>,
+    pub(crate) used: Mutex<proxies::Used>,
+    pub(crate) limits: Mutex<Vec<api::Limit>>,
+}
+
+/// This node's certificate.
+pub(crate) struct Tls {
+    pub(crate) validity: Validity,
+    pub(crate) acceptor: TlsAcceptor,
+}
+
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// The time of day, in milliseconds since 1970.
+pub(crate) fn now_ms() -> u64 {
+    let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
+    since.as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+/// Milliseconds since the boot.
+pub(crate) fn uptime_ms() -> u64 {
+    kodo_sys::clock::boottime().as_millis().try_into().unwrap_or(u64::MAX)
+}
+
+impl App {
+    pub(crate) fn new(config: AdminConfig, node: Arc<Node>) -> App {
+        let app = App {
+            settings: Mutex::default(),
+            events: Arc::new(Events::new(Arc::clone(&node))),
+            heard: Heard::default(),
+            challenges: Mutex::default(),
+            body_room: Arc::new(Semaphore::new(limits::BODIES)),
+            journal: Mutex::new(Journal::new(&config)),
+            reports: Mutex::default(),
+            history: Mutex::default(),
+            down: Mutex::default(),
+            used: Mutex::default(),
+            limits: Mutex::default(),
+            node,
+        };
+        app.configure(config);
+        app
+    }
+
+    /// Takes new settings. Each request is checked against the newest, so a removed token stops
+    /// working at once, also on open connections.
+    pub(crate) fn configure(&self, config: AdminConfig) {
+        let tls = |pem: &str| {
+            let identity = Identity::read(pem)?;
+            let server = identity.server().map_err(|error| error.to_string())?;
+            Ok::<_, String>(Arc::new(Tls {
+                validity: identity.validity(),
+                acceptor: Arc::new(server).into(),
+            }))
+        };
+        let pem = config.certificate.as_ref().filter(|_| config.tls != TlsMode::Off);
+        let tls = pem.and_then(|pem| {
+            tls(pem.expose())
+                .inspect_err(|why| log_to_console(&format!("its certificate is unusable: {why}")))
+                .ok()
+        });
+        *lock(&self.settings) = (Arc::new(config), tls);
+    }
+
+    pub(crate) fn config(&self) -> Arc<AdminConfig> {
+        Arc::clone(&lock(&self.settings).0)
+    }
+
+    /// Logs an operator's name and command. Use this for commands that PID 1 does not log.
+    pub(crate) async fn log_command(&self, operator: &str, command: &str) {
+        let mut text = format!("operator {operator}: {command}").replace(char::is_control, " ");
+        text.truncate(text.floor_char_boundary(kodo_node::limits::LOG_TEXT));
+        self.node.note(Class::new(Level::Info, api::EventKind::Command, ""), text.trim_end()).await;
+    }
+
+    pub(crate) fn tls(&self) -> Option<Arc<Tls>> {
+        lock(&self.settings).1.clone()
+    }
+
+    /// The node's own status and its limits, without asking other processes or nodes.
+    pub(crate) async fn bare_status(&self) -> Result<api::Status, Failure> {
+        match self.node.ask(Request::Status).await? {
+            Reply::Status(status) => {
+                Ok(api::Status { limits: lock(&self.limits).clone(), ..api::Status::from(&status) })
+            }
+            other => Err(other.into()),
+        }
+    }
+
+    /// The status with everything that this process knows about its own node. `api::judge` has not
+    /// filled in its health and problems yet.
+    pub(crate) async fn local_status(&self) -> Result<api::Status, Failure> {
+        let (mut status, config) = (self.bare_status().await?, self.config());
+        self.heard.add_releases(&mut status, &config.release);
+        let told = self.node.told().clone();
+
+        if let Some(active) = told.active {
+            self.heard.complete(&mut status, active);
+        }
+        if let Some(own) = status.nodes.iter_mut().find(|node| node.name == status.node) {
+            own.degraded_bonds = told.bonds;
+        }
+        (status.image, status.devices, status.acme) = (told.slots, told.devices, told.acme);
+        (status.filter, status.forwarded) = (told.filter.summary.clone(), told.forwarded);
+        (status.bgp, status.bgp_trial) = (told.bgp, told.bgp_trial);
+        status.jobs = told.jobs;
+        told.balancing.complete(&mut status);
+        let synchronized = told
+            .synchronized_at
+            .is_some_and(|at| kodo_sys::clock::boottime() < at + limits::SYNCHRONIZED);
+        status.clock = Some(Clock {
+            time_ms: now_ms(),
+            synchronized: config.ntp.then_some(synchronized),
+            problem: told.clock_problem.filter(|_| config.ntp),
+        });
+        let validity = self.tls().map(|tls| tls.validity);
+        status.certificate_days = validity.map(Validity::days_left);
+        status.certificate_due = validity.and_then(Validity::due).is_some();
+        Ok(status)
+    }
+
+    /// The complete status.
+    pub(crate) async fn status(&self) -> Result<api::Status, Failure> {
+        let (mut status, config) = (self.local_status().await?, self.config());
+        for proxy in &config.proxies {
+            let (routes, info) = tokio::join!(proxies::routes(proxy), proxies::info(proxy));
+            // A proxy that runs, but did not answer `info` in time, gets an empty description:
+            // which files it has loaded is unknown.
+            let loaded =
+                info.map(|info| info.description).or(routes.first().map(|_| String::new()));
+            status.loaded.extend(loaded.map(|description| (proxy.service.clone(), description)));
+            status.balancers.extend(routes);
+        }
+        lock(&self.reports).complete(&mut status);
+        api::judge(&mut status, &self.node.faults());
+        lock(&self.reports).add_problems(&mut status);
+        Ok(status)
+    }
+}

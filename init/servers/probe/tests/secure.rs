@@ -1,0 +1,199 @@
+//! The probe child against services that speak TLS, and against some that only should.
+
+use std::io::{Read, Write};
+use std::net::{TcpListener, TcpStream};
+use std::os::unix::net::UnixDatagram;
+use std::sync::Arc;
+use std::thread;
+use std::time::{Duration, SystemTime};
+
+use crate::common::pair;
+use kodo_node::io::{ProbeError, ServiceId, Token};
+use kodo_probe as probe;
+use kodo_processes::channel::DATAGRAM;
+use kodo_processes::probe::{FromProbe, ProbeConfig, ProbeRequest, Target, ToProbe};
+use kodo_settings::service::ProbeKind;
+use rcgen::{CertificateParams, KeyPair};
+use tokio_rustls::rustls::pki_types::PrivateKeyDer;
+use tokio_rustls::rustls::version::{TLS12, TLS13};
+use tokio_rustls::rustls::{
+    HandshakeKind, ServerConfig, ServerConnection, StreamOwned, SupportedProtocolVersion, crypto,
+};
+
+const DAY: Duration = Duration::from_secs(24 * 60 * 60);
+const YEAR: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+
+/// The TLS configuration of a web server whose certificate does not match a loopback address.
+fn certified(
+    until: SystemTime,
+    versions: &[&'static SupportedProtocolVersion],
+) -> Arc<ServerConfig> {
+    let key = KeyPair::generate().unwrap();
+    let mut words = CertificateParams::new(["shop.example".to_owned()]).unwrap();
+    words.not_before = (until - YEAR).into();
+    words.not_after = until.into();
+    let certificate = words.self_signed(&key).unwrap();
+    let key = PrivateKeyDer::try_from(key.serialize_der()).unwrap();
+    #[expect(deprecated, reason = "as the probe itself does")]
+    let provider = crypto::ring::default_provider();
+    let config = ServerConfig::builder_with_provider(Arc::new(provider))
+        .with_protocol_versions(versions)
+        .unwrap()
+        .with_no_client_auth()
+        .with_single_cert(vec![certificate.der().clone()], key)
+        .unwrap();
+    Arc::new(config)
+}
+
+/// A service on loopback that handles every connection with this function.
+fn service(treat: impl Fn(TcpStream) + Send + 'static) -> u16 {
+    let listener = TcpListener::bind(("127.0.0.1", 0)).unwrap();
+    let port = listener.local_addr().unwrap().port();
+    thread::spawn(move || {
+        for stream in listener.incoming() {
+            treat(stream.unwrap());
+        }
+    });
+    port
+}
+
+/// Reads a request inside TLS, then answers.
+fn answers(config: Arc<ServerConfig>, answer: &'static [u8]) -> u16 {
+    service(move |stream| {
+        let connection = ServerConnection::new(Arc::clone(&config)).unwrap();
+        let mut stream = StreamOwned::new(connection, stream);
+        let mut request = [0; 512];
+        if stream.read(&mut request).is_ok() {
+            let kind = stream.conn.handshake_kind();
+            assert_ne!(kind, Some(HandshakeKind::Resumed), "as a new client");
+            let _ = stream.write_all(answer);
+            stream.conn.send_close_notify();
+            let _ = stream.flush();
+        }
+    })
+}
+
+/// PID 1 with a probe child that asks these services for a page over TLS.
+struct Pid1(UnixDatagram);
+
+impl Pid1 {
+    fn asking(ports: &[u16], body: Option<&str>) -> Pid1 {
+        let (child, pid1) = pair();
+        let target = |port: &u16| {
+            Some(Target {
+                host: None,
+                proxy: false,
+                port: *port,
+                kind: ProbeKind::Http {
+                    secure: true,
+                    path: "/".to_owned(),
+                    status: None,
+                    body: body.map(str::to_owned),
+                },
+                timeout: Duration::from_secs(2),
+            })
+        };
+        let services = ports.iter().map(target).collect();
+        thread::spawn(move || probe::run(child));
+        let pid1 = Pid1(pid1);
+        pid1.send(&ToProbe::Setup(ProbeConfig { services }));
+        pid1
+    }
+
+    fn send(&self, message: &ToProbe) {
+        let mut buffer = [0; DATAGRAM];
+        let message = kodo_processes::channel::encode(message, &mut buffer).unwrap();
+        self.0.send(message).unwrap();
+    }
+
+    fn hear(&self) -> FromProbe {
+        let mut buffer = [0; 64];
+        let length = self.0.recv(&mut buffer).unwrap();
+        kodo_processes::channel::decode(&buffer[..length]).unwrap()
+    }
+
+    /// The answer to one probe.
+    fn verdict(&self, service: u8) -> Result<i16, ProbeError> {
+        self.send(&ToProbe::Ask(ProbeRequest {
+            routes: false,
+            token: Token(7),
+            service: ServiceId(service),
+        }));
+        match self.hear() {
+            FromProbe::Result(result) => result.result,
+            other => panic!("{other:?}"),
+        }
+    }
+}
+
+#[test]
+fn a_page_is_judged_as_without_tls() {
+    let next_year = SystemTime::now() + YEAR;
+    let newest = || certified(next_year, &[&TLS13]);
+    let older = || certified(next_year, &[&TLS12]);
+    let ports = [
+        answers(newest(), b"HTTP/1.0 200 OK\r\nKodo-Promotion: 7\r\n\r\nopen"),
+        answers(older(), b"HTTP/1.0 200 OK\r\n\r\nthe shop is open"),
+        answers(newest(), b"HTTP/1.0 200 OK\r\n\r\nshut"),
+        answers(newest(), b"HTTP/1.0 503 Busy\r\n\r\nopen"),
+        answers(newest(), b"220 mail ESMTP\r\n"),
+    ];
+    let pid1 = Pid1::asking(&ports, Some("open"));
+    assert_eq!(pid1.verdict(0), Ok(7));
+    assert_eq!(pid1.verdict(1), Ok(0));
+    assert_eq!(pid1.verdict(2), Err(ProbeError::Text));
+    assert_eq!(pid1.verdict(3), Err(ProbeError::Status(503)));
+    assert_eq!(pid1.verdict(4), Err(ProbeError::Garbage));
+}
+
+#[test]
+fn who_speaks_no_tls_is_not_well() {
+    let asleep = TcpListener::bind(("127.0.0.1", 0)).unwrap();
+    let ports = [
+        // The answer of nginx on a port without `ssl`.
+        service(|mut stream| {
+            let _ = stream.read(&mut [0; 512]);
+            let _ = stream.write_all(b"HTTP/1.1 400 Bad Request\r\n\r\n");
+        }),
+        service(|mut stream| drop(stream.write_all(&[0xff; 4096]))),
+        // A record that is shorter than its header says.
+        service(|mut stream| drop(stream.write_all(b"\x16\x03\x03\x40\x00\x02"))),
+        service(drop),
+        asleep.local_addr().unwrap().port(),
+    ];
+    let pid1 = Pid1::asking(&ports, None);
+    // A full server closes the connection too, so the last two are examined.
+    let errors = [ProbeError::Tls, ProbeError::Tls, ProbeError::Closed, ProbeError::Closed];
+    assert_eq!([0, 1, 2, 3].map(|service| pid1.verdict(service)), errors.map(Err));
+    assert_eq!(pid1.verdict(4), Err(ProbeError::Timeout));
+    drop(asleep);
+    assert_eq!(pid1.verdict(4), Err(ProbeError::Refused));
+}
+
+#[test]
+fn people_are_told_once_when_a_certificate_ends() {
+    let now = SystemTime::now();
+    let well = b"HTTP/1.0 200 OK\r\n\r\n";
+    for (until, told) in [
+        (now - DAY * 3 / 2, Some(-2)),
+        (now + DAY / 2, Some(0)),
+        (now + DAY * 19 / 2, Some(9)),
+        (now + DAY * 20, None),
+    ] {
+        let port = answers(certified(until, &[&TLS13]), well);
+        let pid1 = Pid1::asking(&[port], None);
+        // Each check reports it, so PID 1 also learns when the certificate was renewed.
+        for _ in 0..2 {
+            let service = ServiceId(0);
+            pid1.send(&ToProbe::Ask(ProbeRequest { routes: false, token: Token(7), service }));
+            if let Some(days) = told {
+                assert_eq!(pid1.hear(), FromProbe::Certificate { service, days });
+            }
+            let answer = pid1.hear();
+            assert!(
+                matches!(answer, FromProbe::Result(report) if report.result.is_ok()),
+                "{answer:?}"
+            );
+        }
+    }
+}

@@ -1,0 +1,86 @@
+//! Generates the reference page of the processes.
+
+use kodo_processes::Process;
+use kodo_processes::spec::{Death, Hang, Limits, Network, Privileges, Reads, Share, Spec};
+use kodo_tests_support::reference::{assert_current, table};
+
+fn privileges(spec: &Spec) -> String {
+    let (network, reads) = match spec.privileges {
+        Privileges::Root => return "root".into(),
+        Privileges::Jailed => return "jailed".into(),
+        Privileges::Owner => return "the service's user".into(),
+        Privileges::User(network, reads) => (network, reads),
+    };
+    let network = match network {
+        Network::None => ", no network",
+        Network::Ports => "",
+        Network::Echo => ", ping",
+        Network::Admin => ", `CAP_NET_ADMIN`",
+        Network::LowPorts => ", ports below 1024",
+    };
+    let reads = match reads {
+        Reads::Nothing => "",
+        Reads::Etc => ", `/etc`",
+        Reads::Kernel => ", `/proc`, kernel log",
+        Reads::Proc => ", `/proc`",
+        Reads::Packets => ", one packet socket",
+        Reads::BootFiles => ", boot files",
+        Reads::Consoles => ", consoles",
+    };
+    format!("user{network}{reads}")
+}
+
+fn share(spec: &Spec) -> String {
+    let limited = |priority, limits: Limits| format!("{priority}, {} MiB", limits.memory >> 20);
+    match spec.share {
+        Share::RealTime(_) => "real-time".into(),
+        Share::High => "high".into(),
+        Share::Normal => "normal".into(),
+        Share::Low => "low".into(),
+        Share::Favoured(limits) => limited("high", limits),
+        Share::Restrained(limits) => limited("low", limits),
+    }
+}
+
+fn row(process: Process) -> [String; 6] {
+    let spec = process.spec();
+    let death = match spec.death {
+        Death::Reset => "reset",
+        Death::Restart => "restart",
+        Death::TaskFails => "its task fails",
+    };
+    let result = if spec.is_helper() { "alert" } else { death };
+    let hang = match spec.hang {
+        Hang::Ping { silence, patience } => {
+            format!("{result} after {} s", (silence + patience).as_secs())
+        }
+        Hang::Deadline(time) => format!("{result} after {} s", time.as_secs()),
+        Hang::Watchdog => "reset by the watchdog".into(),
+        Hang::Tolerated => "nothing: it may wait for a device".into(),
+    };
+    [
+        format!("`{}`", process.name()),
+        spec.job.into(),
+        privileges(spec),
+        share(spec),
+        death.into(),
+        hang,
+    ]
+}
+
+const INTRODUCTION: &str = "# Processes
+
+A process runs only if the node needs it. One marked *user* has its own user ID and a seccomp filter, and can open only the files listed.
+A *jailed* process sees one directory and no network. Priorities are relative to those of services.
+[Failure detection](../internals/failure-detection.md#the-nodes-own-processes) explains the last two columns.
+";
+
+#[test]
+fn reference_of_processes_is_current() {
+    let head =
+        ["process", "job", "privileges", "priority, memory limit", "if it exits", "if it hangs"];
+    assert_current(
+        "processes.md",
+        &format!("{INTRODUCTION}{}", table(head, Process::ALL.map(row))),
+    );
+}
