@@ -10,7 +10,8 @@ use kodo_program::{Effort, NODE, NODE_PROGRAM, compile, compiled};
 
 fn main() {
     let variable = |name| PathBuf::from(std::env::var_os(name).expect("cargo sets it"));
-    let (own, out) = (variable("CARGO_MANIFEST_DIR"), variable("OUT_DIR"));
+    let own = variable("CARGO_MANIFEST_DIR");
+    let out = variable("OUT_DIR");
     let workspace = own.parent().expect("cli is in the workspace");
     kodo_program::release::declare(workspace);
     for name in ["examples", "recipes"] {

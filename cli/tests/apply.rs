@@ -117,7 +117,8 @@ impl Node {
 }
 
 fn serve(request: Request, state: &mut State) -> Response {
-    let (token, Request { path, body, .. }) = (secrets::sha256(request.token()), request);
+    let token = secrets::sha256(request.token());
+    let Request { path, body, .. } = request;
     state.asked.push(path.clone());
     let admin = state.running.admin.as_ref().unwrap();
     let known = admin.tokens.iter().any(|known| known.sha256 == token);
@@ -310,9 +311,11 @@ fn diff_with_the_running_cluster_gives_json_and_an_exit_status() {
 fn a_good_file_is_shown_staged_everywhere_and_then_adopted() {
     let [one, two] = pair();
     let text = example().replace("failback = \"manual\"", "failback = \"auto\"");
-    let (new, file) = (cluster(&text).file_hash(), written("good.toml", &text));
+    let new = cluster(&text).file_hash();
+    let file = written("good.toml", &text);
     // The second node follows when the first has received the order.
-    let (watched, follower) = (one.clone(), two.clone());
+    let watched = one.clone();
+    let follower = two.clone();
     thread::spawn(move || {
         while watched.file() != new {
             thread::yield_now();
@@ -373,7 +376,8 @@ fn what_is_wrong_here_reaches_no_node() {
 fn a_node_that_does_not_answer_stops_it_unless_it_is_left_out() {
     let [one, _two] = pair();
     let text = example().replace("fall = 2", "fall = 3");
-    let (new, file) = (cluster(&text).file_hash(), written("alone.toml", &text));
+    let new = cluster(&text).file_hash();
+    let file = written("alone.toml", &text);
     let (code, text) = kodo(&[&one], &["apply", "--yes"], &file);
     assert_eq!(code, 2);
     assert!(text.contains("node2 did not answer; nothing was changed"), "{text}");
@@ -453,7 +457,8 @@ fn an_operator_can_replace_his_own_token() {
     let [one, _] = pair();
     let hex = |token: &str| secrets::hex(&secrets::sha256(token));
     let text = example().replace(&hex(TOKEN), &hex("another token"));
-    let (new, file) = (cluster(&text).file_hash(), written("token.toml", &text));
+    let new = cluster(&text).file_hash();
+    let file = written("token.toml", &text);
     let words = ["apply", "--yes", "--without", "node2"];
     let (code, text) = kodo(&[&one], &words, &file);
     assert_eq!((code, one.file()), (0, new), "{text}");

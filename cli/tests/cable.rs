@@ -10,14 +10,16 @@ use serialport::{SerialPort as _, TTYPort};
 /// Runs the command at both ends of a cable that damages one frame in `damage`. Returns both
 /// outputs.
 fn both_ends(damage: usize) -> [Output; 2] {
-    let ((mut a, near), (mut b, far)) = (TTYPort::pair().unwrap(), TTYPort::pair().unwrap());
+    let (mut a, near) = TTYPort::pair().unwrap();
+    let (mut b, far) = TTYPort::pair().unwrap();
     let ends = [near, far].map(|end| {
         let mut command = Command::new(env!("CARGO_BIN_EXE_kodo"));
         command.args(["cable", "--json", "--time", "1s", "--wait", "30s"]).arg(end.name().unwrap());
         let child = command.stdout(Stdio::piped()).stderr(Stdio::piped());
         (child.spawn().unwrap(), end)
     });
-    let (mut one, mut other) = (a.try_clone_native().unwrap(), b.try_clone_native().unwrap());
+    let mut one = a.try_clone_native().unwrap();
+    let mut other = b.try_clone_native().unwrap();
     let wires = [
         thread::spawn(move || carry(&mut a, &mut b, usize::MAX)),
         thread::spawn(move || carry(&mut other, &mut one, damage)),
@@ -31,7 +33,8 @@ fn both_ends(damage: usize) -> [Output; 2] {
 
 /// One direction of the cable, until its end is closed.
 fn carry(from: &mut TTYPort, to: &mut TTYPort, damage: usize) {
-    let (mut buffer, mut passed) = ([0; 256], 0);
+    let mut buffer = [0; 256];
+    let mut passed = 0;
     loop {
         match from.read(&mut buffer) {
             Ok(0) => return,

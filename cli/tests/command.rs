@@ -19,7 +19,8 @@ impl Node {
     fn new(answers: &[(u16, &str)]) -> Node {
         let answers =
             Vec::from_iter(answers.iter().map(|(status, body)| Response::new(*status, *body)));
-        let (mut answers, (asks, asked)) = (answers.into_iter(), mpsc::channel());
+        let mut answers = answers.into_iter();
+        let (asks, asked) = mpsc::channel();
         let address = mock::node(move |Request { head, body, .. }| {
             answers.next().inspect(|_| drop(asks.send(head + str::from_utf8(&body).unwrap())))
         });
@@ -219,7 +220,8 @@ fn draining(role: &str, holder: &str) -> String {
 
 #[test]
 fn drain_waits_until_the_node_is_empty() {
-    let (full, empty) = (draining("active", "node1"), draining("standby", "node2"));
+    let full = draining("active", "node1");
+    let empty = draining("standby", "node2");
     let busy = r#"{"error": "busy", "hint": "wait"}"#;
     let node = Node::new(&[(200, DONE), (200, &full), (503, busy), (200, &empty)]);
     let output = kodo(&node.address, &["drain", "node1"]);
@@ -439,7 +441,8 @@ fn a_drain_is_no_success_while_a_proxy_uses_the_server() {
 
 #[test]
 fn enabling_an_address_enables_each_of_its_ports() {
-    let (before, after) = (balanced("drained"), balanced("up"));
+    let before = balanced("drained");
+    let after = balanced("up");
     let node = Node::new(&[(200, &before), (200, DONE), (200, DONE), (200, &after)]);
     assert_eq!(code(&kodo(&node.address, &["balancer", "enable", "10.1.0.21"])), 0);
     let bodies = [(); 3].map(|()| node.was_asked().1);

@@ -39,8 +39,8 @@ fn help_says_how_to_begin() {
 fn what_is_written_passes_the_check() {
     let room = room("import-written");
     let out = room.join("cluster.toml").display().to_string();
-    let (cf, resources) =
-        (sample("made-heartbeat-pair/ha.cf"), sample("made-heartbeat-pair/haresources"));
+    let cf = sample("made-heartbeat-pair/ha.cf");
+    let resources = sample("made-heartbeat-pair/haresources");
     let output = kodo(&["import", &cf, &resources, "-o", &out]);
     let (told, left) = said(&output);
     assert_eq!(output.status.code(), Some(0), "{left}");

@@ -30,7 +30,8 @@ fn every_example_is_accepted_and_has_no_published_secret() {
         let read = |name: &str| fs::read_to_string(home.path().join(name)).unwrap();
         let (code, said) = kodo(home.path(), &["init", "--example", name]);
         assert_eq!(code, 0, "{said}");
-        let (path, text) = (home.path().join("cluster.toml"), read("cluster.toml"));
+        let path = home.path().join("cluster.toml");
+        let text = read("cluster.toml");
         for file in kodo_image::selection::read_all(home.path()).unwrap() {
             assert!(
                 !String::from_utf8_lossy(&file.content).contains("kodo-example"),

@@ -90,7 +90,8 @@ fn independent_validator_accepts_every_example_and_rejects_mistakes() {
 #[test]
 #[ignore = "needs Git"]
 fn clone_without_the_ignored_secrets_can_be_checked() {
-    let (home, clone) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let home = tempfile::tempdir().unwrap();
+    let clone = tempfile::tempdir().unwrap();
     fs::write(home.path().join(".gitignore"), "notes.txt").unwrap();
     assert_eq!(kodo(home.path(), "init --example witness").0, 0);
     assert_eq!(kodo(home.path(), "keygen --tls cluster.toml").0, 0);

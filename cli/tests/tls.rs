@@ -190,7 +190,8 @@ fn listed_certificate_is_trusted_and_the_one_that_it_replaces_is_not() {
 fn rotation_that_cannot_begin_changes_nothing() {
     let site = Site::new();
     let files = || ["cluster.key", "tls/authority.crt"].map(|file| site.read(file));
-    let (before, rotate) = (files(), "rotate cluster.toml --out new --yes --node 127.0.0.1:1");
+    let before = files();
+    let rotate = "rotate cluster.toml --out new --yes --node 127.0.0.1:1";
     assert!(matches!(site.kodo(rotate), (2, text) if text.contains("needs all nodes")));
     site.write("cluster.toml", &site.read("cluster.toml").replace("\"required\"", "\"off\""));
     assert!(matches!(site.kodo(rotate), (1, text) if text.contains("--allow-clear-text")));
@@ -226,7 +227,8 @@ impl Drop for Server {
 #[test]
 #[ignore = "needs OpenSSL"]
 fn the_client_trusts_only_its_authority() {
-    let (site, other) = (Site::new(), Site::new());
+    let site = Site::new();
+    let other = Site::new();
     let server = Server::start(&site, "tls/node1.pem");
     assert!(server.status(&site).contains("HTTP status 418"));
     assert!(server.status(&other).contains("not from the authority"));
@@ -236,7 +238,8 @@ fn the_client_trusts_only_its_authority() {
 
 #[test]
 fn a_forgotten_authority_does_not_expose_the_token() {
-    let (site, (asks, asked)) = (Site::new(), std::sync::mpsc::channel());
+    let site = Site::new();
+    let (asks, asked) = std::sync::mpsc::channel();
     let address = mock::serve(move |request| {
         asks.send(request.head).unwrap();
         Some(Response::new(403, r#"{"error": "this node requires TLS", "hint": "--ca"}"#))

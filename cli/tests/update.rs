@@ -59,7 +59,8 @@ fn slot_of(key: &Key, file: &[u8]) -> Vec<u8> {
     bytes.extend(initrd);
     bytes.resize(bytes.len().next_multiple_of(PAGE), 0);
     // A FAT volume with 4,096 sectors of 4,096 bytes.
-    (bytes[12], bytes[20]) = (0x10, 0x10);
+    bytes[12] = 0x10;
+    bytes[20] = 0x10;
     Label::write(&mut bytes, NEW, &signer(key));
     bytes
 }

@@ -159,7 +159,8 @@ impl Node {
 fn it_speaks_for_one_of_two_and_then_for_the_other() {
     let witness = Witness::start("pair", "127.0.0.1:0", "1200ms");
     let to = witness.address;
-    let (mut a, mut b) = (Node::new("web", WEB, 0), Node::new("web", WEB, 1));
+    let mut a = Node::new("web", WEB, 0);
+    let mut b = Node::new("web", WEB, 1);
     a.until(to, Word::Granted);
     assert!(witness.read("web: votes for").contains("votes for a from now on"));
     assert_eq!(b.wants(to), Word::Unproven);
@@ -186,7 +187,8 @@ fn it_speaks_for_one_of_two_and_then_for_the_other() {
 fn its_own_restart_grants_nothing_twice() {
     let witness = Witness::start("restart", "127.0.0.1:0", "1200ms");
     let to = witness.address;
-    let (mut a, mut b) = (Node::new("web", WEB, 0), Node::new("web", WEB, 1));
+    let mut a = Node::new("web", WEB, 0);
+    let mut b = Node::new("web", WEB, 1);
     b.wants(to);
     a.until(to, Word::Granted);
     let granted = Instant::now();
@@ -220,7 +222,8 @@ fn clusters_are_strangers_to_each_other() {
 fn rubbish_and_recordings_are_counted_and_change_nothing() {
     let witness = Witness::start("rubbish", "127.0.0.1:0", "1200ms");
     let to = witness.address;
-    let (mut a, mut b) = (Node::new("web", WEB, 0), Node::new("web", WEB, 1));
+    let mut a = Node::new("web", WEB, 0);
+    let mut b = Node::new("web", WEB, 1);
     b.wants(to);
     a.until(to, Word::Granted);
     let recorded = a.client.ask(a.start.elapsed(), NodeSet::only(NodeId(0)));

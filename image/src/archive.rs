@@ -348,7 +348,8 @@ mod tests {
 
     #[test]
     fn order_of_insertion_does_not_show() {
-        let (mut one, mut two) = (Tree::default(), Tree::default());
+        let mut one = Tree::default();
+        let mut two = Tree::default();
         one.file("etc/kodo/key", 0o600, b"k".to_vec(), "a");
         one.file("init", 0o755, b"elf".to_vec(), "b");
         two.file("init", 0o755, b"elf".to_vec(), "b");

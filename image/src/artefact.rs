@@ -197,7 +197,8 @@ pub(crate) fn append(node: Option<&str>, image: &Image, starts_others: bool) -> 
 
 /// The iPXE script. It fetches the files from the place of the script itself.
 pub(crate) fn ipxe(cluster: &str, node: &str, append: &str) -> String {
-    let (kernel, initrd) = (name::KERNEL, name::INITRD);
+    let kernel = name::KERNEL;
+    let initrd = name::INITRD;
     format!(
         "#!ipxe\n\
          # kodo: node {node} of cluster {cluster}\n\
@@ -210,7 +211,8 @@ pub(crate) fn ipxe(cluster: &str, node: &str, append: &str) -> String {
 
 /// The GRUB snippet, to `source` or to paste into grub.cfg.
 pub(crate) fn grub(cluster: &str, node: &str, append: &str) -> String {
-    let (kernel, initrd) = (name::KERNEL, name::INITRD);
+    let kernel = name::KERNEL;
+    let initrd = name::INITRD;
     format!(
         "# kodo: node {node} of cluster {cluster}\n\
          # Set kodo to the directory that holds the files; /kodo unless set.\n\
@@ -310,7 +312,8 @@ mod tests {
         let append = append(Some("node2"), &Image { console, ..Image::default() }, false);
         assert!(append.starts_with("console=tty0 console=ttyS1,57600 "));
         assert!(append.contains("kodo.node=node2") && append.contains("panic=1"));
-        let (ipxe, grub) = (ipxe("web", "node2", &append), grub("web", "node2", &append));
+        let ipxe = ipxe("web", "node2", &append);
+        let grub = grub("web", "node2", &append);
         assert!(ipxe.starts_with("#!ipxe\n") && ipxe.contains(&append));
         assert!(grub.contains(&format!("linux $kodo/vmlinuz {append}\n")));
     }

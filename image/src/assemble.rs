@@ -207,7 +207,8 @@ fn assemble(
         Some(tree) => Some(packed_in_cache(&tree.to_cpio()?, level, cache)?),
         None => None,
     };
-    let (mut plain, mut packed) = (Vec::new(), Vec::new());
+    let mut plain = Vec::new();
+    let mut packed = Vec::new();
     for (position, tree) in trees.iter().enumerate() {
         let archive = tree.to_cpio()?;
         packed.push(match position {
@@ -365,7 +366,8 @@ fn modules_tree(
     let base = format!("lib/modules/{}", kernel.release);
     let origin = format!("{} {}", kernel.origin.package, kernel.origin.version);
     let mut tree = Tree::default();
-    let (path, index) = (format!("{base}/modules.index"), selection.index());
+    let path = format!("{base}/modules.index");
+    let index = selection.index();
     tree.file(&path, 0o644, index.into(), "image/modules.manifest");
     let offers =
         firmware::offers(&selection, &manifest.firmware, plan.all_firmware, repository, progress)?;

@@ -84,7 +84,8 @@ fn check_api_certificates(cluster: &Cluster, tls: &Tls, base: &Path) -> Result<V
         return Ok(Vec::new());
     }
     let path = base.join(&tls.directory).join(Tls::AUTHORITY);
-    let (pem, name) = (kodo_config::text::read(&path).unwrap_or_default(), path.display());
+    let pem = kodo_config::text::read(&path).unwrap_or_default();
+    let name = path.display();
     let mut warnings = Vec::from_iter(match Validity::of_pem(&pem) {
         Some(validity) => expiry(&name.to_string(), validity),
         None => Some(format!("{name} has no certificate, so the API's issuer was not verified")),
@@ -127,7 +128,8 @@ fn flaw(authority: &Authority, identity: &Identity, node: &Node) -> Option<Flaw>
         return Some(Flaw { why, locks_out: true });
     }
     let ports = node.nics.iter().filter(|nic| nic.role != NicRole::Crossover);
-    let (mut refused, mut locks_out) = (Vec::new(), !node.nics.iter().any(|nic| nic.dhcp));
+    let mut refused = Vec::new();
+    let mut locks_out = !node.nics.iter().any(|nic| nic.dhcp);
     for address in ports.flat_map(|nic| &nic.addresses).map(|address| address.address.to_string()) {
         let Err(error) = authority.accepts(identity, &address) else {
             locks_out = false;

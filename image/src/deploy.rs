@@ -76,7 +76,8 @@ impl Deploy {
             .iter()
             .filter_map(|file| built.tree.settle(file.path.trim_start_matches('/')));
         let own = BTreeSet::from_iter(own);
-        let (mut items, mut contents) = (Vec::new(), HashMap::new());
+        let mut items = Vec::new();
+        let mut contents = HashMap::new();
         for (path, entry) in built.tree.entries().filter(|(path, _)| !own.contains(*path)) {
             let kind = match &entry.node {
                 Node::Directory => ItemKind::Directory,

@@ -87,8 +87,8 @@ impl Disk {
         let kernel = read(&out.join(name::KERNEL))?;
         let digest = Sha256::new().chain_update(&kernel).chain_update(initrd);
         let image = &hex(&digest.finalize())[..16];
-        let (initrd, served) =
-            (&described(initrd, image, memory)?, described(served, image, memory)?);
+        let initrd = &described(initrd, image, memory)?;
+        let served = described(served, image, memory)?;
         let append = format!("{} {PARAMETER}={image}", plan.append(None));
         let uki = uki::join(&loaders.stub, &append, &kernel, initrd)?;
         let bios = uki.bios(&append);
@@ -97,7 +97,8 @@ impl Disk {
         let content = (uki.len() as u64 + MIB / 2).next_multiple_of(MIB);
         let states = plan.state_partitions();
         let layout::Layout { slot, state } = self.sizes.layout(content, states.len() as u64)?;
-        let (settings, script) = (settings(), script(plan.image.console));
+        let settings = settings();
+        let script = script(plan.image.console);
         let env = [Entry::File(*b"ENV        ", &settings)];
         let image_files =
             [Entry::File(*b"KODO    EFI", &uki), Entry::File(*b"BIOS    CFG", bios.as_bytes())];
@@ -119,7 +120,8 @@ impl Disk {
         ];
         parts.extend(states.into_iter().map(|name| Partition::new(name, Kind::Data, state)));
         let end = tables::place(&mut parts, MARGIN);
-        let (bios, esp) = (parts[0].start, parts[1].start);
+        let bios = parts[0].start;
+        let esp = parts[1].start;
         assert_eq!(parts[3].start, PLACE, "`kodo update` looks there");
         let core = cd::core(&loaders.core, bios)?;
 

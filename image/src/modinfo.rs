@@ -72,7 +72,8 @@ pub(crate) mod tests {
     /// A minimal ELF file with one `.modinfo` section, as small as the reader accepts.
     pub(crate) fn module(modinfo: &[u8]) -> Vec<u8> {
         let names = b"\0.modinfo\0.shstrtab\0";
-        let (info_at, names_at) = (64, 64 + modinfo.len());
+        let info_at = 64;
+        let names_at = 64 + modinfo.len();
         let table_at = names_at + names.len();
         let mut elf = vec![0u8; table_at + 3 * 64];
         elf[..8].copy_from_slice(b"\x7fELF\x02\x01\x01\0");

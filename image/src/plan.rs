@@ -143,7 +143,8 @@ pub fn load(cluster_file: &Path) -> Result<(Plan, Vec<Diagnostic>)> {
 /// Like [`load`], with this text in place of the cluster file's own.
 pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnostic>)> {
     let name = cluster_file.display().to_string();
-    let (secrets, sealed) = (RefCell::new(Vec::new()), RefCell::new(Vec::new()));
+    let secrets = RefCell::new(Vec::new());
+    let sealed = RefCell::new(Vec::new());
     let beside = kodo_config::secrets::beside(cluster_file);
     let loader = |secret: FileKind, path: &str| {
         let content = beside(secret, path)?;
@@ -191,7 +192,8 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
             continue;
         };
         let directory = directory.get_ref();
-        let (path, listing) = (format!("{DIRECTORY}/{}", service.name), Listing::of(&served));
+        let path = format!("{DIRECTORY}/{}", service.name);
+        let listing = Listing::of(&served);
         let origin = "what the service's files are";
         files.push(File::private(&path, listing.to_bytes(), origin));
         if let ServiceKind::Builtin = service.kind {
@@ -349,7 +351,8 @@ mod tests {
             let peers = nodes.map(|node| node.serial.into_iter().find_map(|port| port.peer));
             peers.collect()
         };
-        let (one, two) = (Some("node1".to_owned()), Some("node2".to_owned()));
+        let one = Some("node1".to_owned());
+        let two = Some("node2".to_owned());
         assert_eq!(peers("web.toml"), [two.clone(), one.clone()]);
         assert_eq!(peers("witness.toml"), [two.clone(), one.clone()]);
         assert_eq!(peers("voter.toml"), [two, one, None]);

@@ -47,7 +47,8 @@ fn boot_nic(id: &NicId, port: &Nic) -> BootNic {
         NicId::Pci(address) => (None, Some(address.0.clone())),
         NicId::Order(_) => (None, None),
     };
-    let (role, address) = (port.role.word().to_owned(), addresses.next());
+    let role = port.role.word().to_owned();
+    let address = addresses.next();
     BootNic { role, mac, pci, address, more_addresses: addresses.collect() }
 }
 

@@ -392,7 +392,8 @@ pub(crate) fn put(
     let at = tree.settle(path).ok_or_else(refused)?;
     let mut id = IdHasher::new(mode);
     id.update(&content);
-    let (modified, node) = (modified(&id.finish()), Node::File(content.into()));
+    let modified = modified(&id.finish());
+    let node = Node::File(content.into());
     tree.remove(&at);
     tree.insert(&at, Entry { mode, owner: (0, 0), modified, node, origin: origin.to_owned() });
     Ok(())

@@ -82,8 +82,10 @@ pub(crate) fn of(
     let sources = roots.iter().flat_map(|root| &root.sources);
     let all: BTreeSet<&Source> = sources.chain(others).chain([&kernel]).collect();
     for source in all {
-        let (id, locator) = (id(source), locator(source, used));
-        let (version, sha256) = (source.version.as_deref(), source.sha256.as_deref());
+        let id = id(source);
+        let locator = locator(source, used);
+        let version = source.version.as_deref();
+        let sha256 = source.sha256.as_deref();
         packages.push(package(&id, &source.name, version, sha256, locator));
         relations.push(relation(IMAGE, "CONTAINS", &id));
     }
@@ -213,7 +215,8 @@ mod tests {
             sha256: None,
             kind: SourceKind::Debian,
         };
-        let (one, two) = (id(&source("1:12.2+a~b")), id(&source("1:12.2+a-b")));
+        let one = id(&source("1:12.2+a~b"));
+        let two = id(&source("1:12.2+a-b"));
         assert_ne!(one, two);
         let legal = |c: char| c.is_ascii_alphanumeric() || matches!(c, '.' | '-');
         assert!(one.strip_prefix("SPDXRef-").expect("prefix").chars().all(legal), "{one}");
@@ -221,7 +224,8 @@ mod tests {
             locator(&source("1:12.2+a~b"), &[]).expect("a package"),
             "pkg:deb/debian/libstdc%2B%2B6@1%3A12.2%2Ba~b?arch=amd64"
         );
-        let (name, upstream) = ("libc6".into(), "glibc".into());
+        let name = "libc6".into();
+        let upstream = "glibc".into();
         let package = Package { name, upstream, suite: Some(Suite::Trixie), ..Package::default() };
         let locator = locator(&package.source(), &[package]).expect("a package");
         assert!(locator.ends_with("?arch=amd64&distro=debian-13&upstream=glibc"), "{locator}");

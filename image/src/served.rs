@@ -153,8 +153,8 @@ fn generated(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<Fi
         }
         let mut list = String::new();
         for (n, path) in proxy.certificates.iter().enumerate() {
-            let (identity, name) =
-                (certificate(&base.join(path)).map_err(of_proxy)?, haproxy::certificate(proxy, n));
+            let identity = certificate(&base.join(path)).map_err(of_proxy)?;
+            let name = haproxy::certificate(proxy, n);
             list += &format!("{name}\n");
             expiries.push((identity.validity().until, identity.pem()));
             files.push(file(name, identity.pem()));

@@ -31,8 +31,8 @@ pub(crate) fn tree(
     repository: &Repository,
     progress: &mut dyn Progress,
 ) -> Result<Option<(Tree, Vec<Source>)>> {
-    let ([mut packages, mut keep], mut tree) =
-        (crate::volumes::tools(&plan.volumes), Tree::default());
+    let [mut packages, mut keep] = crate::volumes::tools(&plan.volumes);
+    let mut tree = Tree::default();
     if packages.iter().any(|name| name == SMART) && repository.is_locked_without(SMART, None) {
         progress.note(&format!(
             "the lock file lacks {SMART}, so nodes will not watch their disks' health"

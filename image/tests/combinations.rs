@@ -102,7 +102,8 @@ impl Generator<'_> {
             let ipv6 = if self.has(Ipv6) { peer("fd00::1") } else { String::new() };
             put!(self, "bgp = [{}, {ipv6}]", peer("192.168.0.1"));
         }
-        let (forward, mac) = (self.has(Nat) || self.has(Balancer), format!("52:54:00:00:0{n}"));
+        let forward = self.has(Nat) || self.has(Balancer);
+        let mac = format!("52:54:00:00:0{n}");
         let outside = self.both(&format!("192.168.0.1{n}/24"), &format!("fd00::1{n}/64"));
         let gateway = self.both("192.168.0.1", "fd00::1");
         put!(
@@ -304,8 +305,10 @@ fn all_pairs_meet(suite: &str) {
         .unwrap();
     std::fs::write(home.path().join("bgp.key"), "a #;} /* password\n").unwrap();
     let seed = std::env::var("KODO_SEED").map_or(1, |seed| seed.parse().unwrap());
-    let (mut rng, mut unmet) = (Rng::with_seed(seed), pairs(&FEATURES.into()));
-    let (mut passed, mut refusals) = (0, Vec::new());
+    let mut rng = Rng::with_seed(seed);
+    let mut unmet = pairs(&FEATURES.into());
+    let mut passed = 0;
+    let mut refusals = Vec::new();
     for _ in 0..ATTEMPTS {
         let features = BTreeSet::from_iter(FEATURES.into_iter().filter(|_| rng.bool()));
         let met = pairs(&features);

@@ -136,7 +136,8 @@ impl Vip {
     /// The addresses to bind now. They are the ones that are announced from then on.
     pub(crate) fn hold(&mut self) -> Selection {
         let kept = if self.bound() { self.held } else { Selection::NONE };
-        (self.held, self.shrunk) = (self.search.usable(kept), false);
+        self.held = self.search.usable(kept);
+        self.shrunk = false;
         self.held
     }
 
@@ -205,7 +206,8 @@ impl Vip {
         self.bound = None;
         self.due = None;
         self.pending = Pending::default();
-        (self.conflict, self.conflicted) = (None, None);
+        self.conflict = None;
+        self.conflicted = None;
         self.may_defend = false;
     }
 

@@ -45,8 +45,10 @@ impl NextHop {
         let reset = !up || anew || !self.link;
         self.link = up;
         if reset {
-            (self.mac, self.confirmed) = (None, None);
-            (self.asked, self.question) = (None, false);
+            self.mac = None;
+            self.confirmed = None;
+            self.asked = None;
+            self.question = false;
         }
         reset
     }

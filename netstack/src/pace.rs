@@ -29,7 +29,8 @@ impl Pace {
     /// Counts a frame.
     pub(crate) fn spend(&mut self, now: Now) {
         if now >= self.ends_at {
-            (self.left, self.ends_at) = (self.batch, now.saturating_add(self.period));
+            self.left = self.batch;
+            self.ends_at = now.saturating_add(self.period);
         }
         self.left -= 1;
     }

@@ -501,7 +501,9 @@ fn hardware(mac: Mac) -> RawHardwareAddress {
 /// The multicast group that a node joins for each of its addresses (RFC 4291, 2.7.1).
 fn solicited_node(address: Ipv6Addr) -> Ipv6Addr {
     let [.., a, b, c] = address.octets();
-    let [c, b, a] = [u16::from(c), u16::from(b), u16::from(a)];
+    let c = u16::from(c);
+    let b = u16::from(b);
+    let a = u16::from(a);
     Ipv6Addr::new(0xff02, 0, 0, 0, 0, 1, 0xff00 | a, b << 8 | c)
 }
 

@@ -130,7 +130,9 @@ impl Joiner {
             }
         };
         let slot = &mut self.slots[at];
-        (slot.of, slot.missing, slot.len) = (of, (1 << of.2) - 1, 0);
+        slot.of = of;
+        slot.missing = (1 << of.2) - 1;
+        slot.len = 0;
         at
     }
 }
@@ -175,7 +177,8 @@ mod tests {
         let good = encode(&heartbeat(0, 1300), 1, 2).unwrap();
         for (position, count) in [(2, 2), (0, 2), (0, 1), (3, 4), (0, 0)] {
             let mut bad = good.clone();
-            (bad[8], bad[9]) = (position, count);
+            bad[8] = position;
+            bad[9] = count;
             assert_eq!(decode(&bad), None, "{position} of {count}");
         }
     }

@@ -60,7 +60,8 @@ impl Target {
 
     /// When the next request is due, and how much earlier it may go out to share the heartbeat's wake-up.
     fn schedule(&self) -> Option<(Now, Now)> {
-        let (due, (until, longer)) = (self.due?, self.calm);
+        let due = self.due?;
+        let (until, longer) = self.calm;
         let last = due.saturating_sub(self.interval);
         let is_answered = self.hop.is_known() && self.waiting[slot(self.seq)].is_none();
         let usual = match is_answered && last < until {
@@ -83,7 +84,8 @@ impl Target {
         if self.hop.link(up, anew) {
             self.echo = None;
             self.due = (up && self.hop.route.is_some()).then_some(now);
-            (self.calm.0, self.was_calm) = (Now::ZERO, false);
+            self.calm.0 = Now::ZERO;
+            self.was_calm = false;
             self.timer(now);
         }
     }

@@ -513,7 +513,8 @@ impl Stack {
             true => Claimant::Member(mac),
             false => Claimant::Stranger(mac),
         };
-        let (now, jitter) = (self.now, &mut self.jitter);
+        let now = self.now;
+        let jitter = &mut self.jitter;
         self.vips.rival((port, address), by, |vip, at, by| handle(vip, now, at, by, jitter));
     }
 }

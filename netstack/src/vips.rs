@@ -39,7 +39,8 @@ impl VipTable {
     ) {
         assert!(config.vips.count() >= self.vips.len(), "VIPs keep their index");
         for (index, vip) in config.vips.iter() {
-            let (old, new) = (self.config.addresses(index), config.vips.addresses(index));
+            let old = self.config.addresses(index);
+            let new = config.vips.addresses(index);
             let slot = self.vips.get_mut(usize::from(index.0));
             let remains = !old.is_empty()
                 && !new.is_empty()

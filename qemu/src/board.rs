@@ -66,8 +66,10 @@ impl Board {
             let (Ok(admin), Ok(machine)) = (lab.admin(node), lab.machine_of(node)) else {
                 continue;
             };
-            let (admin, state) = (admin.timeout(WITHIN), Arc::clone(&machine.state));
-            let (node, asked) = (node.to_owned(), asked.clone());
+            let admin = admin.timeout(WITHIN);
+            let state = Arc::clone(&machine.state);
+            let node = node.to_owned();
+            let asked = asked.clone();
             let answers: Arc<Mutex<HashMap<_, _>>> = Arc::clone(&answers);
             let (end, ended) = channel::<()>();
             let ask = move || {
@@ -182,7 +184,8 @@ fn answers(client: &Client<'_>, now: LabTime) -> String {
 
 /// The faults of a cable, if it has any.
 fn fault(cable: &CableState) -> Option<String> {
-    let (name, [there, back]) = (&cable.name, &cable.flows);
+    let name = &cable.name;
+    let [there, back] = &cable.flows;
     let from = |flow: &FlowState| format!("{name} {} from {}", flow.faults, flow.from);
     match (there.faults.is_empty(), back.faults.is_empty()) {
         _ if cable.cut => Some(format!("{name} cut")),

@@ -326,7 +326,8 @@ mod tests {
     fn the_contract_reads() {
         let boot: Boot = serde_json::from_str(EXAMPLE).unwrap();
         let node = &boot.nodes["node1"];
-        let (addr, prefix) = ("192.168.0.18".parse().unwrap(), 24);
+        let addr = "192.168.0.18".parse().unwrap();
+        let prefix = 24;
         assert_eq!(node.nics[0].address, Some(Cidr { addr, prefix }));
         let witness = boot.witness.unwrap();
         assert_eq!(witness.address.to_string(), "192.168.0.5");

@@ -288,7 +288,8 @@ impl<'a> Words<'a> {
         let what = format!("{} {}", self.verb, self.rest.join(" "));
         let (order, body) = match self.verb {
             "move" => {
-                let (group, node) = (self.word("a group")?, self.word("a node")?);
+                let group = self.word("a group")?;
+                let node = self.word("a node")?;
                 let mut body = json!({"group": group, "node": node});
                 match self.optional() {
                     None => {}

@@ -125,7 +125,8 @@ impl Event {
         match self {
             Self::Console { node, text } if **node == *of => Some(text.clone()),
             Self::Log { node, level, uptime, text } if **node == *of => {
-                let (seconds, micros) = (uptime.as_secs(), uptime.subsec_micros());
+                let seconds = uptime.as_secs();
+                let micros = uptime.subsec_micros();
                 Some(format!(
                     "kodo[{seconds:5}.{micros:06}] {} {text}",
                     level.to_string().trim_end()
@@ -165,7 +166,8 @@ impl fmt::Display for Event {
                 write!(f, "client    no answer any more; {node}'s was the last")
             }
             Self::ClientAnswered { node, before, silent } => {
-                let (by, ms) = (who(node), silent.as_millis());
+                let by = who(node);
+                let ms = silent.as_millis();
                 write!(f, "client    answered by {by} after {ms} ms")?;
                 match before {
                     Some(before) if before != node.as_ref().unwrap_or(before) => {

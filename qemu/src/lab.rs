@@ -92,7 +92,8 @@ impl Lab {
         let ports = installer.hosts(&network, &ends)?;
         // Carriers of the lab's own hosts cause no events.
         world.fabric.carrier_changes();
-        let (mut machines, mut inboxes) = (Vec::new(), Vec::new());
+        let mut machines = Vec::new();
+        let mut inboxes = Vec::new();
         for mut ends in ends {
             let disk = place.dir().join(format!("{}.disk", ends.node));
             if let Some(image) = &options.disk_image {

@@ -85,14 +85,16 @@ mod tests {
     #[test]
     fn unwanted_directories_go_and_wanted_ones_stay() {
         let place = Place::make(None).unwrap();
-        let (dir, sockets) = (place.dir().to_owned(), place.sockets().to_owned());
+        let dir = place.dir().to_owned();
+        let sockets = place.sockets().to_owned();
         assert!(dir.is_dir() && sockets.is_dir());
         drop(place);
         assert!(!dir.exists() && !sockets.exists());
 
         let wanted = tempfile::tempdir().unwrap();
         let place = Place::make(Some(&wanted.path().join("lab"))).unwrap();
-        let (dir, sockets) = (place.dir().to_owned(), place.sockets().to_owned());
+        let dir = place.dir().to_owned();
+        let sockets = place.sockets().to_owned();
         drop(place);
         assert!(dir.is_dir() && !sockets.exists());
 

@@ -65,7 +65,8 @@ impl fmt::Display for Timeline {
         for entry in &self.entries {
             let step = entry.at.saturating_sub(before.unwrap_or(entry.at));
             before = Some(entry.at);
-            let (at, step) = (seconds(entry.at), format!("+{}", step.as_millis()));
+            let at = seconds(entry.at);
+            let step = format!("+{}", step.as_millis());
             writeln!(f, "{at:>10} {step:>7}  {}", entry.event)?;
         }
         Ok(())

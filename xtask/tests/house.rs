@@ -156,7 +156,8 @@ fn sbom_lists_the_crates_that_the_programs_link() {
     let lines = crates
         .into_iter()
         .map(|(line, users)| format!("{} {line}\n", Vec::from_iter(users).join(",")));
-    let (found, path) = (String::from_iter(lines), root().join("image/crates.txt"));
+    let found = String::from_iter(lines);
+    let path = root().join("image/crates.txt");
     if std::env::var_os("KODO_BLESS").is_some() {
         std::fs::write(&path, &found).expect("a file");
     }

@@ -131,7 +131,8 @@ fn apt_get(arguments: &[&str]) -> Result {
         return Ok(());
     }
     let words = String::from_utf8_lossy(&output.stderr);
-    let (line, words) = (arguments.join(" "), words.trim());
+    let line = arguments.join(" ");
+    let words = words.trim();
     let next = "correct that and run the same command again";
     Err(format!("apt-get {line} failed: {words}\n  next: {next}").into())
 }

@@ -117,7 +117,9 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
 
     let lock = args.content.lock.as_deref().map(apt::Lock::read).transpose()?;
     let built = build(cluster, None, out, tools, |request| {
-        (request.kernel, request.disk, request.lock) = (source, disk, lock);
+        request.kernel = source;
+        request.disk = disk;
+        request.lock = lock;
         request.checks = !args.content.no_check;
     })?;
     if args.verbose || built.report.iter().any(|line| !line.holds()) {
@@ -169,7 +171,9 @@ pub fn for_update(cluster: &Path, out: &Path, content: &Content, tools: &Tools) 
     let disk = disk(&Args { content: content.clone(), ..Args::default() }, None, &tools.host)?;
     let lock = content.lock.as_deref().map(apt::Lock::read).transpose()?;
     build(cluster, None, out, tools, |request| {
-        (request.kernel, request.disk, request.lock) = (source, disk, lock);
+        request.kernel = source;
+        request.disk = disk;
+        request.lock = lock;
         request.checks = !content.no_check;
     })?;
     Ok(out.join(artefact::name::DISK))
@@ -226,7 +230,8 @@ pub fn build(
         eprintln!("{warning}");
     }
     if !notes.is_empty() {
-        let (count, file) = (notes.len(), cluster.display());
+        let count = notes.len();
+        let file = cluster.display();
         let notes = if count == 1 { "note" } else { "notes" };
         steps.note(&format!("{count} {notes} on this file's policies: see `kodo check {file}`"));
     }

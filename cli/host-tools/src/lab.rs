@@ -209,7 +209,8 @@ fn start(
             let text = text.or(own).map(|text| with_access(&cluster, &text, &token));
             let tools = &Tools { programs: programs(args, tools), ..tools.clone() };
             let built = image::build(&cluster, text, &home.join("image"), tools, |request| {
-                (request.kernel, request.packs_quickly) = (source, true);
+                request.kernel = source;
+                request.packs_quickly = true;
             })?;
             (built.boot, Some(cluster), built.lab_memory)
         }

@@ -105,7 +105,8 @@ fn read_heartbeat_and_pacemaker<'a>(
     scripts: &mut Scripts,
     of: impl Fn(Format) -> Vec<File<'a>>,
 ) -> Result<(), Fault> {
-    let (hacf, haresources) = (of(Format::HaCf), of(Format::HaResources));
+    let hacf = of(Format::HaCf);
+    let haresources = of(Format::HaResources);
     let settings = match hacf.is_empty() && haresources.is_empty() {
         true => hacf::Settings::default(),
         false => hacf::read(draft, &hacf)?,

@@ -229,7 +229,9 @@ fn limit_members(draft: &mut Draft) {
         node::VOLUMES,
         limits::MEMBERS
     );
-    let (mut vips, mut services, mut volumes) = (0, 0, 0);
+    let mut vips = 0;
+    let mut services = 0;
+    let mut volumes = 0;
     let mut groups = std::mem::take(&mut draft.groups);
     for group in &mut groups {
         let old = std::mem::take(&mut group.members);

@@ -304,7 +304,8 @@ impl Client {
                 )?
             }
         };
-        let (status, mut body) = (response.status().as_u16(), response.into_body());
+        let status = response.status().as_u16();
+        let mut body = response.into_body();
         Ok(match status {
             200 if self.streams => Answer { status, body: Vec::new(), stream: Some(body) },
             _ => Answer {

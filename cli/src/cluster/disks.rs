@@ -55,8 +55,10 @@ impl<'a> Session<'a> {
         plan: &Plan,
         mut is_reached: impl FnMut(&Step) -> Result<bool, Error>,
     ) -> Result<(), Error> {
-        let (begun, mut shown) = (Instant::now(), Progress::new());
-        let (mut line, mut heard_at) = (0, begun);
+        let begun = Instant::now();
+        let mut shown = Progress::new();
+        let mut line = 0;
+        let mut heard_at = begun;
         loop {
             let progress = match self.ask(&Request::Progress(plan.ticket, line)) {
                 Ok(Answer::Progress(progress)) => progress,
@@ -70,7 +72,8 @@ impl<'a> Session<'a> {
                 }
                 Err(error) => return Err(error),
             };
-            (line, heard_at) = (progress.next_line, Instant::now());
+            line = progress.next_line;
+            heard_at = Instant::now();
             if !progress.lines.is_empty() {
                 // That clears the progress line.
                 shown = Progress::new();

@@ -26,7 +26,8 @@ pub(crate) fn ask_all<T: Send>(
 pub(crate) fn answers<T>(
     all: Vec<Result<T, Failure>>,
 ) -> Result<(Vec<T>, Option<Failure>), Failure> {
-    let (mut good, mut silent) = (Vec::new(), Vec::new());
+    let mut good = Vec::new();
+    let mut silent = Vec::new();
     for answer in all {
         match answer {
             Ok(answer) => good.push(answer),

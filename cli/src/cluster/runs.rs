@@ -70,7 +70,8 @@ impl Reservation {
     ) -> Result<u8, Error> {
         let Reservation { node, mut requests, mut events } = self;
         requests.send(&Request::Start(command))?;
-        let ((want, wanted), (fail, failed)) = (channel(), channel());
+        let (want, wanted) = channel();
+        let (fail, failed) = channel();
         if let Some(input) = input {
             thread::spawn(move || {
                 requests.send_input(input, &wanted).or_else(|error| fail.send(error)).ok()
@@ -124,7 +125,8 @@ fn query_group(client: &Client, service: &str) -> Result<(String, Group), Error>
 /// Opens a session with the node that runs the service. If no node runs it, opens a session with
 /// every node that answers, because any of them may start it next.
 fn reserve(service: &str, key: &Key, access: &Access) -> Result<Vec<Reservation>, Error> {
-    let (mut nodes, mut failure) = (Vec::new(), None);
+    let mut nodes = Vec::new();
+    let mut failure = None;
     for (client, _) in access.each()? {
         match query_group(&client, service) {
             Ok((node, group))
@@ -151,8 +153,10 @@ fn reserve(service: &str, key: &Key, access: &Access) -> Result<Vec<Reservation>
 /// Waits until a node has started the group members that precede the service, and returns that
 /// node. If the group is down after failures, clears them once so that it starts again.
 fn first_ready(service: &str, mut candidates: Vec<Reservation>) -> Result<Reservation, Error> {
-    let (began, mut progress) = (Instant::now(), Progress::new());
-    let (mut seen_at, mut is_cleaned_up) = (began, false);
+    let began = Instant::now();
+    let mut progress = Progress::new();
+    let mut seen_at = began;
+    let mut is_cleaned_up = false;
     for turn in 0.. {
         let at = turn % candidates.len();
         let Reservation { node, requests, events } = &mut candidates[at];
@@ -171,7 +175,8 @@ fn first_ready(service: &str, mut candidates: Vec<Reservation>) -> Result<Reserv
         if has_failed && !is_cleaned_up {
             eprintln!("{} is down after failures: starting it again for this command", group.name);
             requests.client.order(&Order::Cleanup { group: group.name.clone() })?;
-            (seen_at, is_cleaned_up) = (Instant::now(), true);
+            seen_at = Instant::now();
+            is_cleaned_up = true;
         } else if !matches!(group.state, GroupState::Stopped | GroupState::Blocked) {
             seen_at = Instant::now();
         } else if seen_at.elapsed() > PATIENCE {

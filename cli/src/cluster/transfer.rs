@@ -111,7 +111,8 @@ impl<'a> Replacement<'a> {
         mut plan: Plan,
         new: Option<&Names>,
     ) -> Result<Replacement<'a>, Error> {
-        let (name, client) = (&target.volume.name, &target.client);
+        let name = &target.volume.name;
+        let client = &target.client;
         let source = if plan.from_backup { "backup" } else { "archive" };
         if let Some(path) = new.and_then(|new| new.first_missing(&plan.paths)) {
             return Err(Error::refused(format!("the {source} has no {}", path.display()))

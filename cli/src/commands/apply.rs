@@ -187,7 +187,8 @@ fn change(
     nodes: &Nodes,
     login: &Login,
 ) -> Result<bool, Error> {
-    let (look_only, json) = (matches!(mode, Mode::Look { .. }), mode == Mode::Look { json: true });
+    let look_only = matches!(mode, Mode::Look { .. });
+    let json = mode == Mode::Look { json: true };
     let statuses: Vec<_> = nodes.found.iter().map(|node| &node.status).collect();
     many_groups::allow(cluster.groups.len(), &statuses, true)?;
     let key = Key(random().map_err(Error::refused)?);
@@ -453,7 +454,8 @@ fn seal(
     nodes: &Nodes,
     content_key: &Key,
 ) -> Result<Vec<u8>, Error> {
-    let (listed, nodes) = (nodes.take_manifests(), &nodes.found);
+    let listed = nodes.take_manifests();
+    let nodes = &nodes.found;
     let hash = |node: &Node| u64::from_str_radix(&node.status.file, 16).ok();
     let running: Vec<u64> = nodes.iter().filter_map(hash).sorted().dedup().collect();
     let nonce = random::<NONCE>().map_err(|error| error.to_string())?;
@@ -465,7 +467,8 @@ fn seal(
         return bundle.seal(key, &running, nonce).map_err(Error::refused);
     };
     let update = if listed {
-        let (key, listings) = (content_key.clone(), served.listings()?);
+        let key = content_key.clone();
+        let listings = served.listings()?;
         let roots =
             deploys.iter().map(|(name, deploy)| (name.clone(), deploy.root.clone())).collect();
         let clocks = nodes.iter().flat_map(|node| &node.status.clock);

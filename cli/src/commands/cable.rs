@@ -88,9 +88,11 @@ fn device_error(kind: Kind, asked: &Cable, cause: &io::Error) -> Error {
 fn measure(asked: &Cable, link: &mut Link<SerialLine>) -> kodo_sys::Result<(Trial, Duration)> {
     let mut progress = Progress::new();
     let mut trial = Trial::new(kodo_sys::machine::unique()?, asked.baud, asked.time);
-    let (poller, mut ready) = (Poller::new()?, Ready::new());
+    let poller = Poller::new()?;
+    let mut ready = Ready::new();
     poller.add(link.device(), 0, Interest::Read)?;
-    let (begun, mut told) = (Instant::now(), None);
+    let begun = Instant::now();
+    let mut told = None;
     let took = loop {
         let now = begun.elapsed();
         let silent = *trial.other() == Other::Silence;

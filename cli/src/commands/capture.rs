@@ -170,7 +170,8 @@ fn open_output(asked: &Arguments) -> Result<Box<dyn Write>, Error> {
 }
 
 pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
-    let (client, expression) = (access.one()?, asked.filter.join(" "));
+    let client = access.one()?;
+    let expression = asked.filter.join(" ");
     let request = Capture {
         ports: asked.port.clone(),
         filter: if expression.is_empty() { Vec::new() } else { compile(&expression)? },
@@ -189,8 +190,10 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
         BufReader::new(client.stream("POST", api::CAPTURE, text::json(&request).into())?);
     let mut out = BufWriter::new(open_output(asked)?);
     eprintln!("capturing for at most {}; Ctrl-C ends it", kodo_config::time::Show(asked.time));
-    let (is_interrupted, began) = (catch_interrupt(), Instant::now());
-    let (mut summary, mut block) = (Summary::default(), Vec::new());
+    let is_interrupted = catch_interrupt();
+    let began = Instant::now();
+    let mut summary = Summary::default();
+    let mut block = Vec::new();
     let mut progress = (asked.write.is_some() && io::stderr().is_terminal()).then(Progress::new);
     let end = loop {
         let kind = match read_block(&mut stream, &mut block) {

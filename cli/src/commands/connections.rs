@@ -166,8 +166,8 @@ fn query_string(Selection { address, port, protocol, kind, .. }: &Selection) -> 
 fn list(nodes: &[Node], selection: &Selection) -> Result<Merged, Error> {
     let path = format!("{}?{}", api::CONNECTIONS, query_string(selection));
     let began = Instant::now();
-    let (merged, progress) =
-        (Mutex::new(Merged::default()), Mutex::new(io::stderr().is_terminal().then(Progress::new)));
+    let merged = Mutex::new(Merged::default());
+    let progress = Mutex::new(io::stderr().is_terminal().then(Progress::new));
     let read = |(position, Node { client, status }): (usize, &Node)| {
         client.stream("GET", &path, Vec::new())?.lines(&status.node, |line| {
             match (line, &mut *progress.lock().unwrap_or_else(PoisonError::into_inner)) {
@@ -205,8 +205,8 @@ fn row(connection: &Connection, owner: Option<&String>, place: &str) -> String {
     let server = connection.server.map(|server| format!("to {}", endpoint(server)));
     let handling =
         translated.into_iter().chain(server).chain(owner.map(|owner| printable(owner))).join(" ");
-    let (destination, expires) =
-        (endpoint(connection.destination), connection.expires_ms.map(span).unwrap_or_default());
+    let destination = endpoint(connection.destination);
+    let expires = connection.expires_ms.map(span).unwrap_or_default();
     format!(
         "{kind:8}  {protocol:5}  {source:21}  {destination:21}  {handling:24}  {state:11}  {expires:7}  {place}\n"
     )
@@ -222,8 +222,8 @@ fn owners(node: &Node) -> BTreeMap<u32, String> {
 
 /// Prints the connections as a table, or as one JSON object per line.
 fn show(nodes: &[Node], merged: &Merged, json: bool) -> io::Result<()> {
-    let (mut out, owners) =
-        (BufWriter::new(io::stdout().lock()), Vec::from_iter(nodes.iter().map(owners)));
+    let mut out = BufWriter::new(io::stdout().lock());
+    let owners = Vec::from_iter(nodes.iter().map(owners));
     if !json && !merged.0.is_empty() {
         writeln!(
             out,
@@ -232,13 +232,12 @@ fn show(nodes: &[Node], merged: &Merged, json: bool) -> io::Result<()> {
         )?;
     }
     for (connection, positions) in merged.all() {
-        let (names, owner) = (
-            positions.iter().map(|at| &nodes[*at].status.node),
-            connection.user.and_then(|user| owners[positions[0]].get(&user)),
-        );
+        let names = positions.iter().map(|at| &nodes[*at].status.node);
+        let owner = connection.user.and_then(|user| owners[positions[0]].get(&user));
         if json {
             let mut value = serde_json::to_value(&connection)?;
-            (value["nodes"], value["program"]) = (names.cloned().collect(), owner.cloned().into());
+            value["nodes"] = names.cloned().collect();
+            value["program"] = owner.cloned().into();
             writeln!(out, "{value}")?;
         } else {
             let is_alone = connection.replicated && positions.len() == 1 && nodes.len() > 1;

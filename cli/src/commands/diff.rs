@@ -50,7 +50,8 @@ fn of_files(old_path: &Path, new_path: &Path, asked: &Diff) -> Result<bool, Erro
         true => load_without_secrets(path, Needed::Files).map(|(cluster, ..)| cluster),
         false => loaded_with(path, Needed::Files).map_err(Error::invalid_file),
     };
-    let (old, new) = (load(old_path)?, load(new_path)?);
+    let old = load(old_path)?;
+    let new = load(new_path)?;
     eprint!("{}", warnings(new_path, &new));
     let changes = new.changes(&old);
     let mut lines = Vec::from_iter(changes.iter().map(Change::to_string));
@@ -59,7 +60,8 @@ fn of_files(old_path: &Path, new_path: &Path, asked: &Diff) -> Result<bool, Erro
     } else {
         lines.extend(service_files::differences((old_path, &old), (new_path, &new)));
     }
-    let (differs, fitness) = (!lines.is_empty(), new.unfit(&old, &changes));
+    let differs = !lines.is_empty();
+    let fitness = new.unfit(&old, &changes);
     if asked.json {
         let changes = lines.into_iter().map(|text| Difference { text, node: None }).collect();
         Report { differs, refusal: fitness.clone().err(), changes }.print();

@@ -104,7 +104,8 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
     | Action::Use { target, .. }
     | Action::Erase { target, .. }) = action;
     let clients: Vec<Client> = access.each()?.map(|(client, _)| client).collect();
-    let (mut all, mut failure) = (Vec::new(), None);
+    let mut all = Vec::new();
+    let mut failure = None;
     for (status, client) in ask_all(&clients, Client::status).into_iter().zip(clients) {
         match status {
             Ok(status) => all.push((client, status)),

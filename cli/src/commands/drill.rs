@@ -95,10 +95,8 @@ fn find(asked: &Options, cluster: &Cluster, access: &Access) -> Result<Vec<Node>
     let login = access.login_or(None)?;
     let nodes = nodes::find(cluster, access.places(cluster)?, &login)?;
     if !nodes.missing.is_empty() {
-        let (missing, silent) = (
-            nodes.missing.join(", "),
-            String::from_iter(nodes.silent.iter().map(|why| format!("  {why}\n"))),
-        );
+        let missing = nodes.missing.join(", ");
+        let silent = String::from_iter(nodes.silent.iter().map(|why| format!("  {why}\n")));
         return Err(Error::unknown(format!(
             "nothing was tested: no answer from {missing}\n{silent}  "
         ))
@@ -132,10 +130,11 @@ fn start_clients(
     cluster: &Cluster,
     report: &mut Report,
 ) -> Result<Vec<Client>, Error> {
-    let (mut chosen, mut worst) =
-        (Vec::new(), Outages { moves_unnoticed: true, ..Outages::default() });
+    let mut chosen = Vec::new();
+    let mut worst = Outages { moves_unnoticed: true, ..Outages::default() };
     for group in &cluster.groups {
-        let (outages, targets) = (Outages::of(cluster, group), Target::of(cluster, group));
+        let outages = Outages::of(cluster, group);
+        let targets = Target::of(cluster, group);
         let name = &group.name;
         if targets.is_empty() {
             continue;
@@ -272,8 +271,8 @@ fn run_all(asked: &Options, access: &Access) -> Result<(), Error> {
     let failures = Vec::from_iter(tested.err().into_iter().chain(bench.restore().err()));
     bench.say(&bench.report.untested_text());
     let mut report = bench.report;
-    (report.passed, report.failure) =
-        (failures.is_empty(), Some(failures.join("\n")).filter(|text| !text.is_empty()));
+    report.passed = failures.is_empty();
+    report.failure = Some(failures.join("\n")).filter(|text| !text.is_empty());
     file.write_all(report.text().as_bytes()).map_err(unwritten)?;
     let verdict =
         if report.passed { "PASSED, and the groups are where they were" } else { "FAILED" };

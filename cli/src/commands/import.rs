@@ -90,7 +90,8 @@ pub(crate) fn run(asked: &Import) -> Result<(), String> {
         return Ok(());
     };
     // It may have the passwords of the old files.
-    let (written, output) = (create(output, &text), output.display());
+    let written = create(output, &text);
+    let output = output.display();
     written.map_err(|error| {
         format!("{output} was not written: {error}; name a file that does not exist yet")
     })?;
@@ -101,7 +102,8 @@ pub(crate) fn run(asked: &Import) -> Result<(), String> {
 /// Reads a file to import. It reads up to one byte more than the size limit, so that the importer
 /// can detect and refuse a larger file.
 fn read_source(path: &Path) -> Result<Source, String> {
-    let (name, mut bytes) = (path.display().to_string(), Vec::new());
+    let name = path.display().to_string();
+    let mut bytes = Vec::new();
     let read =
         File::open(path).and_then(|file| file.take(TEXT_MAX as u64 + 1).read_to_end(&mut bytes));
     read.map_err(|error| format!("{name}: {error}; name a file that can be read"))?;
@@ -119,9 +121,11 @@ fn find(pattern: &str) -> io::Result<Vec<(String, Found)>> {
         glob::MatchOptions { require_literal_leading_dot: true, ..glob::MatchOptions::new() };
     let paths = glob::glob_with(pattern, options).map_err(io::Error::other)?;
     let mut open: Vec<PathBuf> = paths.collect::<Result<_, _>>().map_err(io::Error::other)?;
-    let (mut all, mut bytes) = (Vec::new(), 0);
+    let mut all = Vec::new();
+    let mut bytes = 0;
     while let Some(path) = open.pop() {
-        let (found, name) = (fs::symlink_metadata(&path)?, path.display().to_string());
+        let found = fs::symlink_metadata(&path)?;
+        let name = path.display().to_string();
         bytes += found.len();
         if bytes > BYTES || all.len() >= FILES {
             return Err(io::Error::other(format!(

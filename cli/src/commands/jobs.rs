@@ -9,7 +9,8 @@ use crate::output::terminal::print;
 use crate::output::text::{minute, printable};
 
 pub(crate) fn run(json: bool, access: &Access) -> Result<(), Error> {
-    let (mut jobs, mut silent) = (Vec::new(), None);
+    let mut jobs = Vec::new();
+    let mut silent = None;
     for (client, _) in access.each()? {
         match client.status() {
             Ok(status) => {

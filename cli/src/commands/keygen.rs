@@ -162,11 +162,12 @@ mod tests {
     #[test]
     fn a_key_is_fresh_private_and_never_overwritten() {
         let directory = scratch("key");
-        let (one, two) = (directory.join("one.key"), directory.join("two.key"));
+        let one = directory.join("one.key");
+        let two = directory.join("two.key");
         assert!(keygen(&one).is_ok() && keygen(&two).is_ok());
         assert_eq!(mode(&one), SECRET_MODE);
-        let (first, second) =
-            (fs::read_to_string(&one).unwrap(), fs::read_to_string(&two).unwrap());
+        let first = fs::read_to_string(&one).unwrap();
+        let second = fs::read_to_string(&two).unwrap();
         assert_ne!(first, second);
         assert_eq!(secrets::parse_keys(&first).unwrap().len(), 1);
         assert!(keygen(&one).is_err());

@@ -119,7 +119,8 @@ impl Reader<'_> {
         let line = |event: api::Event| {
             let next = self.next.entry(run(&event)).or_default();
             *next = (event.seq + 1).max(*next);
-            let (time, level) = (time_of_day(event.time_ms), event.level.word());
+            let time = time_of_day(event.time_ms);
+            let level = event.level.word();
             let text = format!("{time} {:<width$} {level:<5} {}", event.node, event.text);
             Line { node: event.node, is_warning: event.level != Level::Info, text }
         };

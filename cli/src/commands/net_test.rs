@@ -92,15 +92,15 @@ pub(crate) fn lookup(Lookup { name, json }: Lookup, access: &Access) -> Result<(
 /// Fails unless every attempt on every node succeeds.
 fn run(test: &NetTest, success: &str, json: bool, access: &Access) -> Result<(), Error> {
     on_each(access, |client, named| {
-        let (node, mut has_failed) =
-            (client.status().map_or_else(|_| named.to_owned(), |status| status.node), false);
+        let node = client.status().map_or_else(|_| named.to_owned(), |status| status.node);
+        let mut has_failed = false;
         client.stream("POST", api::NET_TEST, text::json(test).into())?.lines(
             &node,
             |line: Line<Attempt>| {
                 let Line::Item(attempt) = line else { return Ok(()) };
                 has_failed |= attempt.error.is_some();
-                let (addresses, time) =
-                    (attempt.addresses.iter().join(", "), attempt.duration_us as f64 / 1000.0);
+                let addresses = attempt.addresses.iter().join(", ");
+                let time = attempt.duration_us as f64 / 1000.0;
                 let source =
                     attempt.source.map(|source| format!(", from {source}")).unwrap_or_default();
                 print(&match &attempt.error {

@@ -10,7 +10,9 @@ use crate::output::terminal::print;
 /// Sends the order to every node, because only those that run the group can carry it out.
 pub(crate) fn run(group: &str, access: &Access) -> Result<(), Error> {
     let order = Order::Reload { group: group.to_owned() };
-    let (mut told, mut refused, mut silent) = (false, None, None);
+    let mut told = false;
+    let mut refused = None;
+    let mut silent = None;
     for (node, named) in access.each()? {
         match node.order(&order) {
             Ok(_) => {

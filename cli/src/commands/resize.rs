@@ -119,7 +119,8 @@ fn refusal(why: &str, remedy: &str) -> Error {
 }
 
 pub(crate) fn run(asked: &Resize, access: &Access, tools: &Tools) -> Result<(), Error> {
-    let (old, new) = (File::read(&asked.old)?, File::read(&asked.new)?);
+    let old = File::read(&asked.old)?;
+    let new = File::read(&asked.new)?;
     let grows = new.cluster.nodes.len() > old.cluster.nodes.len();
     let (small, large) = if grows { (old, new) } else { (new, old) };
     let rule = large.cluster.resizing_with(&small.cluster).map_err(|why| {
@@ -133,8 +134,8 @@ pub(crate) fn run(asked: &Resize, access: &Access, tools: &Tools) -> Result<(), 
         .filter(|certificates| certificates.mode() != TlsMode::Off);
     let access = &access.with_file(&large.path);
     let login = access.login_or(tls.as_ref().map(Certificates::authority).as_deref())?;
-    let (between, last) =
-        (large.transitional(rule)?, large.cluster.nodes[small.cluster.nodes.len()].name.clone());
+    let between = large.transitional(rule)?;
+    let last = large.cluster.nodes[small.cluster.nodes.len()].name.clone();
 
     let change = Change { asked, access, tools, login, small, between, large, last };
     let done = change.check(grows).and_then(|nodes| {
@@ -175,7 +176,8 @@ impl Change<'_> {
     /// Checks that the change can finish on this cluster, and asks the operator for confirmation.
     /// `grows` is true if a node is added. Returns the nodes that stay.
     fn check(&self, grows: bool) -> Result<Nodes, Error> {
-        let ((nodes, _), last) = (self.find()?, &self.last);
+        let (nodes, _) = self.find()?;
+        let last = &self.last;
         if (1..self.large.cluster.nodes.len()).contains(&self.access.node.len()) && grows {
             return Err(refusal(
                 &format!("--node or KODO_NODE does not name {last}"),

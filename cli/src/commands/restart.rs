@@ -23,7 +23,8 @@ pub(crate) fn run<'a>(
         || Error::refused(format!("no service {name} runs on the named nodes: see `kodo status`"));
     let service = name.as_str().try_into().map_err(|_| unknown())?;
     let order = Order::Restart { service };
-    let (mut restarted, mut failure) = (false, None::<Failure>);
+    let mut restarted = false;
+    let mut failure = None::<Failure>;
     for (client, _) in nodes {
         let status = match client.status() {
             Ok(status) => status,

@@ -59,7 +59,8 @@ pub(crate) fn run(asked: &Support, access: &Access) -> Result<(), Error> {
     }
     let missing: String = missing.iter().map(|line| format!("missing: {line}\n")).collect();
     let about = format!("kodo {}\n{missing}", env!("KODO_RELEASE"));
-    let (count, file) = (all.len(), asked.file.display());
+    let count = all.len();
+    let file = asked.file.display();
     let entries = all.into_iter().flat_map(|(entries, _)| entries);
     let unwritten = |error| Error::refused(format!("cannot write {file}: {error}"));
     let mut options = File::options();
@@ -89,7 +90,8 @@ fn collect(node: &Client, with_output: bool) -> Result<(Vec<Entry>, Vec<String>)
             Err(why) => missing.push(format!("{directory}/{name}: {why}").replace('\n', "")),
         }
     }
-    let (path, mut content) = (format!("{directory}/connections.jsonl"), Vec::new());
+    let path = format!("{directory}/connections.jsonl");
+    let mut content = Vec::new();
     let stream =
         node.stream("GET", &format!("{}?limit={CONNECTIONS}", api::CONNECTIONS), Vec::new());
     match stream

@@ -110,7 +110,8 @@ pub(crate) fn in_order(asked: &Update, nodes: Vec<Authority>, login: &Login) -> 
         served: upgrade.server.is_some(),
         accept_outage: asked.accept_outage,
     });
-    let (begun, mut progress) = (Instant::now(), Progress::new());
+    let begun = Instant::now();
+    let mut progress = Progress::new();
     let mut reports = upgrade.poll(&mut peers)?;
     if reports.iter().all(Option::is_none) {
         let all = peers.iter().map(|peer| peer.address.clone()).collect();
@@ -339,7 +340,8 @@ impl Upgrade<'_> {
     }
 
     fn upload(&self, peer: &Peer, status: &Status) -> Result<(), Outcome> {
-        let (client, name) = (peer.client(self.login), &status.node);
+        let client = peer.client(self.login);
+        let name = &status.node;
         let sealed = status.image.as_ref().is_some_and(|slots| slots.guarded);
         if !sealed && !self.allow_clear_text {
             return Err(Outcome::Refused(format!(
@@ -358,9 +360,10 @@ impl Upgrade<'_> {
                  once all nodes are updated: see docs/operate/key-rotation.md"
             );
         }
-        let (begun, mut progress) = (Instant::now(), Progress::new());
-        let (signer, total) =
-            (upload_key(&self.image.key, status), self.image.bytes.len().div_ceil(PART));
+        let begun = Instant::now();
+        let mut progress = Progress::new();
+        let signer = upload_key(&self.image.key, status);
+        let total = self.image.bytes.len().div_ceil(PART);
         for (n, part) in self.image.bytes.chunks(PART).enumerate() {
             if n % 10 == 0 {
                 progress.say(&format!("{name}: uploaded {n} of {total} MB"), begun.elapsed());
@@ -395,7 +398,8 @@ fn drain(client: &Client, status: &Status) -> Outcome {
         let prefer = group.placement.as_ref().and_then(|facts| facts.prefer.as_ref());
         let mut others = status.nodes.iter().filter(|node| node.name != status.node);
         let moves = |node: &api::Node| {
-            let (group, node) = (group.name.clone(), node.name.clone());
+            let group = group.name.clone();
+            let node = node.name.clone();
             client.order(&Order::Move { group, node, once: true }).is_ok()
         };
         moved |= prefer.is_none_or(|prefer| prefer.once) && others.any(moves);

@@ -18,7 +18,8 @@ pub(crate) fn read(path: &Path) -> Result<Option<String>, String> {
 /// symbolic link is followed.
 pub(crate) fn replace(path: &Path, text: &str, mode: u32) -> Result<(), String> {
     let written = path.canonicalize().or_else(|_| std::path::absolute(path)).and_then(|path| {
-        let (new, directory) = (path.with_added_extension("kodo-new"), path.with_file_name(""));
+        let new = path.with_added_extension("kodo-new");
+        let directory = path.with_file_name("");
         fs::create_dir_all(&directory)?;
         let mut options = File::options();
         let mut file = options.write(true).create(true).truncate(true).mode(mode).open(&new)?;

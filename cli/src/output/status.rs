@@ -40,7 +40,9 @@ pub(crate) fn render_status(
         Health::Healthy => "healthy",
         Health::Degraded => "DEGRADED",
     };
-    let (cluster, node, up) = (&status.cluster, &status.node, span(status.uptime_ms));
+    let cluster = &status.cluster;
+    let node = &status.node;
+    let up = span(status.uptime_ms);
     let _ = writeln!(out, "{cluster}: {health}, as {node} sees it, up {up}");
     if status.maintenance {
         out.push_str("MAINTENANCE: nothing is started, stopped or moved\n");
@@ -263,7 +265,8 @@ fn group_row(status: &Status, group: &Group, addresses: String) -> Vec<String> {
         n => remarks.push(format!("{n} failures on {}", status.node)),
     }
     let running = if here { state(group.state) } else { "" };
-    let (name, remarks) = (group.name.clone(), remarks.join(", "));
+    let name = group.name.clone();
+    let remarks = remarks.join(", ");
     vec![name, place, addresses, running.to_owned(), members, remarks]
 }
 
@@ -305,7 +308,8 @@ fn node_row(status: &Status, node: &Node) -> Vec<String> {
     if !node.same_file {
         remarks.push("OTHER CLUSTER FILE");
     }
-    let (name, remarks) = (node.name.clone(), remarks.join(", "));
+    let name = node.name.clone();
+    let remarks = remarks.join(", ");
     vec![name, role.to_owned(), heard, remarks]
 }
 

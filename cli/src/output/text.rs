@@ -10,7 +10,8 @@ pub(crate) fn place(group: &Group) -> String {
     match (&group.holder, group.clones) {
         (Some(holder), _) => format!("on {holder}"),
         (None, Some(clones)) if !group.nodes.is_empty() => {
-            let (nodes, runs) = (group.nodes.join(", "), group.nodes.len());
+            let nodes = group.nodes.join(", ");
+            let runs = group.nodes.len();
             match runs < usize::from(clones) {
                 true => format!("on {nodes} (ONLY {runs} of {clones})"),
                 false => format!("on {nodes}"),
@@ -28,7 +29,8 @@ pub(crate) fn counted<N: Copy + Default + Display + PartialEq>(counts: &[(N, &st
 
 /// One line of the log, as on the node's console.
 pub(crate) fn log_line(line: &LogLine) -> String {
-    let (seconds, micros) = (line.at_us / 1_000_000, line.at_us % 1_000_000);
+    let seconds = line.at_us / 1_000_000;
+    let micros = line.at_us % 1_000_000;
     let level = line.level.word();
     format!("[{seconds:>5}.{micros:06}] {level:<5} {}", line.text)
 }

@@ -27,12 +27,14 @@ impl Mirrors {
     /// The mirrors of this host. `None` if it has none of Debian.
     pub(super) fn of_host() -> Result<Option<Self>> {
         let set = |name| std::env::var(name).ok().filter(|uri| !uri.is_empty());
-        let (mut main, mut security) = (set(MAIN), set(SECURITY));
+        let mut main = set(MAIN);
+        let mut security = set(SECURITY);
         // The origin is known only for sources whose lists the host has fetched.
         for filter in ["Origin: Debian", "--no-release-info"] {
             if main.is_none() {
                 let (found, its_security) = choose(&sources(filter)?, filter.starts_with("Origin"));
-                (main, security) = (found, security.or(its_security));
+                main = found;
+                security = security.or(its_security);
             }
         }
         Ok(main.map(|main| {

@@ -32,8 +32,8 @@ impl Mirror {
     fn publish(&self, suite: &str, packages: &[(&str, &str)]) {
         make_directory(&self.path("pool")).unwrap();
         let stanza = |(name, version): &(&str, &str)| {
-            let (file, content) =
-                (format!("pool/{name}_{version}_all.deb"), format!("{name} {version}"));
+            let file = format!("pool/{name}_{version}_all.deb");
+            let content = format!("{name} {version}");
             write(&self.path(&file), content.as_bytes()).unwrap();
             let depends = if *name == "web" { "Depends: library\n" } else { "" };
             format!(
@@ -132,7 +132,8 @@ fn lock_keeps_the_versions_and_outdated_lists_the_security_update() {
 fn lock_with_a_path_as_a_name_is_refused() {
     let file = tempfile::NamedTempFile::new().unwrap();
     for (name, valid) in [("libstdc++6", true), ("../web", false), ("--web", false)] {
-        let (version, sha256) = ("1:2~a".into(), "0".repeat(64));
+        let version = "1:2~a".into();
+        let sha256 = "0".repeat(64);
         let package = Package { name: name.into(), version, sha256, ..Package::default() };
         write(file.path(), &serde_json::to_vec(&Lock::new(vec![package])).unwrap()).unwrap();
         assert_eq!(Lock::read(file.path()).is_ok(), valid, "{name}");

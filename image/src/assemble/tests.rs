@@ -121,7 +121,8 @@ fn a_build_is_complete_repeatable_and_keeps_its_secrets() {
     let cache = Cache::at(dir.path().join("cache"));
     let build =
         |out: &str| build(&request(dir.path(), out, &["node1", "node2"]), &cache, &mut Silent);
-    let (one, two) = (build("one").expect("first"), build("two").expect("second"));
+    let one = build("one").expect("first");
+    let two = build("two").expect("second");
     assert_eq!(one.report, two.report);
 
     for entry in std::fs::read_dir(dir.path().join("one")).expect("list") {

@@ -36,7 +36,8 @@ pub(super) fn mentioned(output: &str) -> impl Iterator<Item = (&str, usize)> {
         Regex::new(&format!(r"({path}):(\d+)|line (\d+) of ({path})")).expect("a valid expression")
     });
     errors(output).flat_map(|line| PLACE.captures_iter(line)).filter_map(|found| {
-        let (path, line) = (found.get(1).or(found.get(4))?, found.get(2).or(found.get(3))?);
+        let path = found.get(1).or(found.get(4))?;
+        let line = found.get(2).or(found.get(3))?;
         Some((path.as_str(), line.as_str().parse().ok().filter(|line| *line > 0)?))
     })
 }

@@ -22,7 +22,8 @@ pub(super) fn states(
     if proxies.is_empty() {
         return Ok(Vec::new());
     }
-    let (mut states, mut state) = (Vec::new(), LocalState::default());
+    let mut states = Vec::new();
+    let mut state = LocalState::default();
     let mut reach =
         |words: String, state: &LocalState| states.push((words, root_in_state(root, state)));
     let ordering = Vec::from_iter(proxies.iter().filter(|proxy| !proxy.acme.is_empty()));

@@ -78,7 +78,8 @@ impl Command<'_> {
     /// Runs a check command. Returns its output if it fails, and `None` if it succeeds. A command
     /// that is killed or times out counts as untested.
     pub(super) fn failure(&self, root: &Tree) -> Result<Option<String>, Failure> {
-        let (program, outcome) = (&self.launch.command, self.run(root, TIME_LIMIT)?);
+        let program = &self.launch.command;
+        let outcome = self.run(root, TIME_LIMIT)?;
         match outcome.ended {
             Some(Ended::Code(0)) => Ok(None),
             Some(Ended::Code(code)) if outcome.output.trim().is_empty() => {

@@ -207,7 +207,8 @@ fn with_hosts(tree: &Tree, names: &BTreeSet<String>) -> Result<Tree, Failure> {
         let mut hosts = tree.content("etc/hosts").map(|own| own.to_vec()).unwrap_or_default();
         // Listeners need different addresses. These are reserved for benchmarks (RFC 2544, RFC 5180).
         for (n, name) in (1u32..).zip(names) {
-            let (high, low) = (n / 250, n % 250 + 1);
+            let high = n / 250;
+            let low = n % 250 + 1;
             hosts.extend(format!("\n198.18.{high}.{low} {name}\n2001:2::{n:x} {name}\n").bytes());
         }
         root::put(&mut tree, "etc/hosts", 0o644, hosts, "the test")

@@ -177,7 +177,8 @@ fn generated_file_is_tested_in_each_state() {
         ("THUMBPRINT-none}", "THUMBPRINT}", "HAProxy on node1 refuses"),
         (" crt \"$", " cert \"$", "with the certificate of shop refuses"),
     ] {
-        let (mut broken, path) = (sound.clone(), "etc/haproxy/haproxy.cfg");
+        let mut broken = sound.clone();
+        let path = "etc/haproxy/haproxy.cfg";
         let text = String::from_utf8_lossy(sound.tree.content(path).expect("the file"));
         broken.tree.file(path, 0o644, text.replace(old, new).into(), "generated");
         let refusal = verdict(&plan, &[broken]).expect("runs").expect_err(new);

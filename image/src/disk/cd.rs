@@ -53,7 +53,8 @@ pub(super) fn volume(size: u64, bios: u64, esp: [u64; 2], grub: &[u8]) -> Vec<u8
     let [catalogue, paths, root, efi, boot, file] = [3, 4, 6, 7, 8, 9].map(at);
     let length = u32::try_from(grub.len()).unwrap_or(u32::MAX);
     let directory = |own: u32, above: u32, name: &[u8], inside: u32, length: u32| {
-        let (itself, above) = (record(&[0], own, 2048), record(&[1], above, 2048));
+        let itself = record(&[0], own, 2048);
+        let above = record(&[1], above, 2048);
         [itself, above, record(name, inside, length)].concat()
     };
     let blocks = [

@@ -19,7 +19,9 @@ impl Keys {
     /// writes `secure-boot.cer`, for the firmware's menu.
     pub fn of(directory: &Path) -> Result<Self> {
         let file = |kind: &str| directory.join(format!("secure-boot.{kind}"));
-        let (key, certificate, plain) = (file("key"), file("crt"), file("cer"));
+        let key = file("key");
+        let certificate = file("crt");
+        let plain = file("cer");
         if !key.exists() && !certificate.exists() {
             make_directory(directory)?;
             let words = "req -x509 -newkey rsa:2048 -noenc -sha256 -days 7300 -subj /CN=kodo";

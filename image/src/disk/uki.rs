@@ -44,7 +44,8 @@ pub(super) struct Uki {
 impl Uki {
     /// GRUB's commands to boot it under BIOS.
     pub(super) fn bios(&self, append: &str) -> String {
-        let ([kernel, kernels], [initrd, initrds]) = (self.kernel, self.initrd);
+        let [kernel, kernels] = self.kernel;
+        let [initrd, initrds] = self.initrd;
         format!("linux (uki){kernel}+{kernels} {append}\ninitrd (uki){initrd}+{initrds}\n")
     }
 }
@@ -79,7 +80,8 @@ pub(super) fn join(stub: &[u8], append: &str, kernel: &[u8], initrd: &[u8]) -> R
     ] {
         address = address.next_multiple_of(PAGE);
         bytes.resize(bytes.len().next_multiple_of(SECTOR), 0);
-        let (start, length) = (bytes.len(), content.len().next_multiple_of(SECTOR));
+        let start = bytes.len();
+        let length = content.len().next_multiple_of(SECTOR);
         let section = ImageSectionHeader {
             name,
             virtual_size: number(content.len())?,

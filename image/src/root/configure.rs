@@ -15,7 +15,8 @@ const ZONES: &str = "usr/share/zoneinfo";
 
 /// Adds the generated files of a package that has just been unpacked.
 pub(super) fn package(tree: &mut Tree, package: &Package) -> Result<()> {
-    let (name, origin) = (&package.name, &package.origin());
+    let name = &package.name;
+    let origin = &package.origin();
     let files = |tree: &Tree, ending: &str| {
         let paths = tree
             .below(&format!("usr/share/{name}"))

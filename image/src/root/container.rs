@@ -69,7 +69,8 @@ impl Container {
     /// Takes the image's user, unless the service names its own. Returns a note for each setting of
     /// the image that the service does not get, with its remedy.
     pub(super) fn fit(&mut self, wanted: &Wanted) -> Result<Vec<String>> {
-        let (run, mut notes) = (&self.run, Vec::new());
+        let run = &self.run;
+        let mut notes = Vec::new();
         if wanted.root.user.is_none() {
             let user = identity::of_image(&self.tree, run.user.as_deref().unwrap_or_default());
             self.start.identity = user.map_err(|why| {

@@ -59,7 +59,8 @@ pub fn root(
         let more = [&packages[..], &[OLD_ZONES.to_owned()]].concat();
         let found = repository.with_dependencies(&more, suite, progress).ok();
         if let Some(found) = found.filter(|found| found.get(OLD_ZONES).is_some()) {
-            (packages, offers) = (more, found);
+            packages = more;
+            offers = found;
         }
     }
     from_offers(&Wanted { packages: &packages, ..*wanted }, &offers, repository, progress)
@@ -152,11 +153,13 @@ impl Pool<'_> {
             [(package, _)] => format!("unpack {}", package.name),
             all => format!("unpack {} packages", all.len()),
         };
-        let (total, mut done) = (debs.iter().map(|(package, _)| package.size).sum(), 0);
+        let total = debs.iter().map(|(package, _)| package.size).sum();
+        let mut done = 0;
         progress.begin_packages(&step, total);
         for (package, deb) in debs {
             let origin = package.origin();
-            let (tree, room) = (&mut self.tree, &mut self.room);
+            let tree = &mut self.tree;
+            let room = &mut self.room;
             let mut unpacker = Unpacker::new(tree, room, Rules::Package, &origin);
             let refuse = |why: super::unpack::Refused| {
                 Error::file("unpack", &deb, &why).next("report it: Debian ships no such package")
@@ -275,7 +278,8 @@ impl Pool<'_> {
 /// Adds to `kept` the content of each directory that a kept path resolves to. Returns the dangling
 /// links.
 fn follow_links(tree: &Tree, kept: &mut BTreeSet<String>) -> BTreeSet<String> {
-    let (mut open, mut dangling) = (Vec::from_iter(kept.iter().cloned()), BTreeSet::new());
+    let mut open = Vec::from_iter(kept.iter().cloned());
+    let mut dangling = BTreeSet::new();
     while let Some(path) = open.pop() {
         match tree.find(&path) {
             Some((found, _)) => open.extend(

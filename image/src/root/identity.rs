@@ -117,7 +117,8 @@ fn user_of(tree: &Tree, text: &str) -> Result<Identity, String> {
         let no_number = |_| format!("/etc/passwd of the root has {text:?} for a number");
         text.parse::<u32>().map_err(no_number)
     };
-    let (name, group) = (line.field(0), id(3)?);
+    let name = line.field(0);
+    let group = id(3)?;
     let member = |line: &&Line| line.field(3).split(',').any(|member| member == name);
     let groups = lines(tree, "/etc/group");
     let groups = groups.iter().filter(member);

@@ -18,7 +18,8 @@ use crate::source::Source;
 /// Returns warnings.
 pub fn check(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<String>> {
     let Some(wanted) = super::without_files(cluster, service, base) else { return Ok(Vec::new()) };
-    let (root, secrets) = (&wanted.root, &wanted.secrets);
+    let root = &wanted.root;
+    let secrets = &wanted.secrets;
     let check = || {
         if let Some(recipe @ Recipe::Directory(_)) = &root.recipe {
             let overlay = recipes::overlay(recipe, base, &service.name, service.port, false)?;

@@ -291,7 +291,8 @@ struct Archive<'a, R> {
 
 impl<'a, R: Read + Seek> Archive<'a, R> {
     fn open(reader: &'a mut R) -> Result<Self, Fault> {
-        let (mut files, mut links) = (BTreeMap::new(), BTreeMap::new());
+        let mut files = BTreeMap::new();
+        let mut links = BTreeMap::new();
         let mut tar = Tar::new(&mut *reader);
         for entry in tar.entries_with_seek()? {
             let entry = entry?;

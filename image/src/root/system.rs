@@ -42,7 +42,8 @@ pub(super) fn complete(
         (!identity::has_entry(tree, path, &format!("{id}")))
             .then(|| format!("{name}:x:{id}:{rest}\n"))
     };
-    let (mut users, mut groups) = (String::new(), String::new());
+    let mut users = String::new();
+    let mut groups = String::new();
     for (name, Identity { user, group, .. }) in &accounts {
         users.extend(line("etc/passwd", name, user, format!("{group}::{}:/bin/sh", home(wanted))));
         groups.extend(line("etc/group", name, group, String::new()));

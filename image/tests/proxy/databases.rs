@@ -20,8 +20,8 @@ fn client(address: &str, port: u16) -> Command {
 
 impl Database {
     fn start(site: &Site, name: char) -> Database {
-        let (address, home) =
-            (format!("{}{}", site.net, name as u8), site.home.path().join(name.to_string()));
+        let address = format!("{}{}", site.net, name as u8);
+        let home = site.home.path().join(name.to_string());
         std::fs::create_dir(&home).unwrap();
         let mut server = Command::new("/usr/sbin/mariadbd");
         server
@@ -68,8 +68,8 @@ impl Drop for Database {
 /// which it was sent, by a clock that all clients share.
 fn write(site: &Site, uses: usize, clock: &AtomicU64, is_over: &AtomicBool) {
     let mut client = client(&format!("{}10", site.net), 8000).spawn().unwrap();
-    let (mut input, mut answers) =
-        (client.stdin.take().unwrap(), BufReader::new(client.stdout.take().unwrap()).lines());
+    let mut input = client.stdin.take().unwrap();
+    let mut answers = BufReader::new(client.stdout.take().unwrap()).lines();
     let rows = std::iter::repeat_with(|| {
         format!("insert into pool.writes values ({});", clock.fetch_add(1, SeqCst))
     });
@@ -97,8 +97,10 @@ fn turns(keys: &str) -> String {
 probe = {{ kind = "http", port = 8080, path = "/health", interval = "200ms", timeout = "30s", fall = 5 }}
 server = [{{ address = "192.168.0.97:3306" }}, {{ address = "192.168.0.98:3306", backup = true }}]"#
     ));
-    let (clock, is_over) = (&AtomicU64::new(0), &AtomicBool::new(false));
-    let (site, servers) = (&site, [('a', &a), ('b', &b)]);
+    let clock = &AtomicU64::new(0);
+    let is_over = &AtomicBool::new(false);
+    let site = &site;
+    let servers = [('a', &a), ('b', &b)];
     std::thread::scope(|scope| {
         // A pool keeps most connections, and renews some.
         for uses in [usize::MAX, usize::MAX, usize::MAX, 20] {

@@ -68,7 +68,8 @@ impl Site {
         static NEXT: AtomicU8 = AtomicU8::new(0);
         let [_, _, high, low] = std::process::id().to_be_bytes();
         let second = high.wrapping_add(NEXT.fetch_add(1, Ordering::Relaxed)) | 0x80;
-        let (net, sick) = (format!("127.{second}.{low}."), Arc::<Mutex<Vec<char>>>::default());
+        let net = format!("127.{second}.{low}.");
+        let sick = Arc::<Mutex<Vec<char>>>::default();
         for name in ['a', 'b', 'c'] {
             let listener = TcpListener::bind(format!("{net}{}:8080", name as u8)).unwrap();
             let sick = Arc::clone(&sick);

@@ -116,7 +116,8 @@ impl Search {
         self.added = self.all.minus(known);
         self.taken = self.taken.moved(moved);
         self.stranger = self.stranger.and_then(|(at, mac)| Some((moved(at)?, mac)));
-        (self.questions, self.silent) = (Selection::NONE, Selection::NONE);
+        self.questions = Selection::NONE;
+        self.silent = Selection::NONE;
         self.awaited |= self.verdict.take() == Some(Verdict::Free);
         self.restart(now, in_use, jitter);
     }
@@ -194,7 +195,8 @@ impl Search {
         self.silent.remove(at);
         self.stranger = Some((at, mac));
         if self.is_blocked() {
-            (self.free_until, self.repeat) = (Now::ZERO, None);
+            self.free_until = Now::ZERO;
+            self.repeat = None;
         }
         let ends = match self.is_asking() {
             true => self.is_blocked() && self.silent.is_empty(),
@@ -204,7 +206,9 @@ impl Search {
             return;
         }
         if self.is_blocked() {
-            (self.questions, self.added, self.awaited) = (Selection::NONE, Selection::NONE, false);
+            self.questions = Selection::NONE;
+            self.added = Selection::NONE;
+            self.awaited = false;
         }
         self.state = State::Done;
         let wait = limits::REPROBE + jitter.up_to(limits::PROBE_TIME);
@@ -227,7 +231,8 @@ impl Search {
 
     /// The VIP is not needed here any more. If it was `bound` here, it had no other owner.
     pub(super) fn go_on(&mut self, now: Now, bound: bool) {
-        (self.awaited, self.repeat) = (false, None);
+        self.awaited = false;
+        self.repeat = None;
         if !self.standing {
             self.rest();
         } else if bound && self.taken.is_empty() && self.added.is_empty() {
@@ -239,7 +244,8 @@ impl Search {
     /// The link went down. Nothing can be asked, and no machine counts as gone.
     pub(super) fn link_down(&mut self) {
         self.link = false;
-        (self.questions, self.silent) = (Selection::NONE, Selection::NONE);
+        self.questions = Selection::NONE;
+        self.silent = Selection::NONE;
         self.free_until = Now::ZERO;
         if !self.awaited {
             self.state = if self.taken.is_empty() { State::Unknown } else { State::Done };
@@ -272,14 +278,18 @@ impl Search {
                 if (self.awaited || !gone.is_empty()) && !self.is_blocked() {
                     self.verdict = Some(Verdict::Free);
                 }
-                (self.added, self.awaited) = (Selection::NONE, false);
+                self.added = Selection::NONE;
+                self.awaited = false;
                 self.finish(now);
             }
             State::Asking { sent, ends, slow } => {
                 self.queue_probes(now, (sent, ends, slow), jitter);
             }
             _ if self.standing || !self.taken.is_empty() => self.ask_all(now, jitter),
-            _ => (self.state, self.due) = (State::Unknown, None),
+            _ => {
+                self.state = State::Unknown;
+                self.due = None;
+            }
         }
     }
 
@@ -324,7 +334,10 @@ impl Search {
         let wanted = self.standing || !self.taken.is_empty() || (in_use && !self.added.is_empty());
         match self.awaited || (wanted && self.link) {
             true => self.ask_all(now, jitter),
-            false => (self.state, self.due) = (State::Unknown, None),
+            false => {
+                self.state = State::Unknown;
+                self.due = None;
+            }
         }
     }
 

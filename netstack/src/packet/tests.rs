@@ -84,8 +84,8 @@ fn advertised(at: usize, value: u8) -> Result<Packet<'static>, Malformed> {
     let address = "fd00::33".parse().unwrap();
     changed(&advertise(MAC, address, false), |frame| {
         frame[at] = value;
-        let (src, dst): ([u8; 16], [u8; 16]) =
-            (frame[22..38].try_into().unwrap(), frame[38..54].try_into().unwrap());
+        let src: [u8; 16] = frame[22..38].try_into().unwrap();
+        let dst: [u8; 16] = frame[38..54].try_into().unwrap();
         Icmpv6Packet::new_unchecked(&mut frame[54..]).fill_checksum(&src.into(), &dst.into());
     })
 }
@@ -165,7 +165,8 @@ fn the_longest_and_the_shortest_heartbeat() {
 /// Turns an echo request into its reply.
 fn answered(request: &Frame) -> Frame {
     let mut reply = request.clone();
-    let (source, destination) = (&request[..6], &request[6..12]);
+    let source = &request[..6];
+    let destination = &request[6..12];
     reply[..6].copy_from_slice(destination);
     reply[6..12].copy_from_slice(source);
     if request[12..14] == [0x08, 0x00] {
@@ -177,8 +178,8 @@ fn answered(request: &Frame) -> Frame {
         reply[22..38].copy_from_slice(&request[38..54]);
         reply[38..54].copy_from_slice(&request[22..38]);
         reply[54] = 129;
-        let (src, dst): ([u8; 16], [u8; 16]) =
-            (reply[22..38].try_into().unwrap(), reply[38..54].try_into().unwrap());
+        let src: [u8; 16] = reply[22..38].try_into().unwrap();
+        let dst: [u8; 16] = reply[38..54].try_into().unwrap();
         Icmpv6Packet::new_unchecked(&mut reply[54..70]).fill_checksum(&src.into(), &dst.into());
     }
     reply

@@ -125,8 +125,10 @@ mod tests {
 
     #[test]
     fn frames_cross_between_small_devices_without_blocking() {
-        let (mut here, mut there) = (Link::new(Uart::default()), Link::new(Uart::default()));
-        let (mut decoder, mut heard) = (Decoder::default(), std::vec::Vec::new());
+        let mut here = Link::new(Uart::default());
+        let mut there = Link::new(Uart::default());
+        let mut decoder = Decoder::default();
+        let mut heard = std::vec::Vec::new();
         assert!(here.send(&encode(b"first").unwrap()));
         assert!(here.send(&encode(&[7; limits::FRAME]).unwrap()));
         assert!(here.device().sent.is_empty() && here.is_waiting());

@@ -550,7 +550,8 @@ fn vips_of_a_new_file() {
     assert!(lan.told(node).contains(&Event::AddressFree(VipIndex(1))));
     // the first has another address now: the old one is no longer announced
     let moved = config(addresses, &[], &["192.168.0.35", "192.168.0.34"], &[]);
-    let (now, before) = (lan.now, lan.frames.len());
+    let now = lan.now;
+    let before = lan.frames.len();
     lan.stack(node).adopt(now, &moved);
     lan.run(ms(40_000));
     let old = "192.168.0.33".parse::<std::net::Ipv4Addr>().unwrap().octets();

@@ -38,7 +38,8 @@ fn heartbeats_of_every_length_arrive_in_small_marked_datagrams() {
         for (.., frame) in &lan.frames {
             if let Packet::Datagram(_) = parse(frame).unwrap().packet {
                 let ip = &frame[14..];
-                let (v4, v6) = (Ipv4Packet::new_unchecked(ip), Ipv6Packet::new_unchecked(ip));
+                let v4 = Ipv4Packet::new_unchecked(ip);
+                let v6 = Ipv6Packet::new_unchecked(ip);
                 let dscp = if v4.version() == 4 { v4.dscp() } else { v6.traffic_class() >> 2 };
                 assert!(dscp == 48 && ip.len() <= 1280);
             }

@@ -167,7 +167,8 @@ impl Installer<'_> {
         }
         let vips = server.vips.iter().copied().map(Cidr::alone);
         let addresses: Vec<Cidr> = [own].into_iter().chain(vips).collect();
-        let (name, [high, low]) = (format!("server{number}"), number.to_be_bytes());
+        let name = format!("server{number}");
+        let [high, low] = number.to_be_bytes();
         let mac = Mac([0x52, 0x54, 0x00, 0x6c, high, low]);
         let index = self.host(&name, mac, &addresses, site.switch)?;
         let host = self.world.host(index);
@@ -189,7 +190,8 @@ impl Installer<'_> {
         ends: &[MachineEnds],
         ports: &mut LoopbackPorts,
     ) -> Result<()> {
-        let (admin, service) = (self.options.admin_port, self.options.service_ports.first());
+        let admin = self.options.admin_port;
+        let service = self.options.service_ports.first();
         let service = service.copied().unwrap_or(80);
         for (machine, port) in &site.segment.ports {
             let lease = site.plan.leases.iter().find(|((of, _), _)| of == machine);
@@ -200,7 +202,8 @@ impl Installer<'_> {
             let node = Arc::clone(&ends[*machine].node);
             match port.role {
                 NicRole::Lan => {
-                    let (admin, own) = (forward(admin)?, forward(service)?);
+                    let admin = forward(admin)?;
+                    let own = forward(service)?;
                     ports.nodes.insert(node, NodePorts { admin, own });
                 }
                 NicRole::Management => {

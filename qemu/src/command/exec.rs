@@ -274,12 +274,15 @@ impl Session {
     }
 
     fn judgement(&self) -> String {
-        let (lab, since, now) = (&self.lab, self.since(), self.lab.now());
+        let lab = &self.lab;
+        let since = self.since();
+        let now = self.lab.now();
         let mut text = String::new();
         for outage in lab.client().outages(since.at) {
             let [before, after] =
                 [&outage.before, &outage.after].map(|node| node.as_deref().unwrap_or("nobody"));
-            let (ms, from) = (outage.duration(now).as_millis(), seconds(outage.from));
+            let ms = outage.duration(now).as_millis();
+            let from = seconds(outage.from);
             let until = match outage.until {
                 None => "it lasts on".to_owned(),
                 Some(_) => format!("then {after}"),
@@ -287,7 +290,8 @@ impl Session {
             let _ = writeln!(text, "outage of {ms} ms from {from}: {before} before, {until}");
         }
         let vips = &lab.boot().vips;
-        let (mut sound, mut broken) = (Vec::new(), Vec::new());
+        let mut sound = Vec::new();
+        let mut broken = Vec::new();
         for vip in vips {
             match lab.wire().overlaps(vip.addr, since.at) {
                 overlaps if overlaps.is_empty() => sound.push(vip.addr.to_string()),
@@ -316,7 +320,10 @@ impl Session {
 fn apply(fault: &Fault, faults: &mut Faults) {
     match fault {
         Fault::Drop => faults.drop = true,
-        Fault::Delay(delay, jitter) => (faults.delay, faults.jitter) = (*delay, *jitter),
+        Fault::Delay(delay, jitter) => {
+            faults.delay = *delay;
+            faults.jitter = *jitter;
+        }
         Fault::Loss(chance) => faults.loss = *chance,
         Fault::Duplicate(chance) => faults.duplicate = *chance,
         Fault::Reorder(chance, hold) => {

@@ -140,7 +140,8 @@ fn term(words: &[String]) -> Result<Term> {
             return Err(Error::Command(why));
         }
     };
-    let (subject, value) = (subject.trim(), rest[signs..].trim());
+    let subject = subject.trim();
+    let value = rest[signs..].trim();
     if subject.is_empty() || value.is_empty() || value.contains(' ') {
         let why = format!("`{joined}`: a comparison has one word on each side");
         return Err(Error::Command(why));
@@ -228,7 +229,8 @@ impl StatusCache<'_> {
             ["vip", rest @ ..] => word(&owners(lab, &rest.join("."))?.join("+")).or_none(),
             ["owners"] => Value::Number(count(owners(lab, "")?.len())),
             ["outage"] => {
-                let (outages, now) = (lab.client().outages(since.at), lab.now());
+                let outages = lab.client().outages(since.at);
+                let now = lab.now();
                 time(outages.iter().map(|outage| outage.duration(now)).max())
             }
             ["gap"] => time(Some(lab.client().longest_gap(since.at))),

@@ -61,7 +61,8 @@ pub(super) fn run(session: &Arc<Session>) -> Result<()> {
     let (commands, queue) = channel();
     let (report, said) = channel();
     // Nothing waits for this thread. A command that still waits ends with the process.
-    let (worker, told) = (Arc::clone(session), report.clone());
+    let worker = Arc::clone(session);
+    let told = report.clone();
     thread("commands", move || run_commands(&worker, &queue, &told))?;
     let starter = Arc::clone(session);
     thread("power", move || {
@@ -230,7 +231,8 @@ impl Front<'_> {
         ])
         .areas(frame.area());
         let url = snapshot.url.as_deref().unwrap_or("no service");
-        let (cluster, seconds) = (&snapshot.cluster, snapshot.at.as_secs());
+        let cluster = &snapshot.cluster;
+        let seconds = snapshot.at.as_secs();
         let rule = format!("── cluster {cluster} ── {seconds} s ── {url} ");
         let rest = usize::from(title.width).saturating_sub(rule.chars().count());
         let rule = Line::styled(rule + &"─".repeat(rest), Color::DarkGray);

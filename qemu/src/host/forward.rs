@@ -85,7 +85,8 @@ impl Forward {
 
 impl Conn {
     pub(super) fn new(local: TcpStream, handle: SocketHandle) -> Self {
-        let (local, wants) = (Arc::new(local), (false, false));
+        let local = Arc::new(local);
+        let wants = (false, false);
         Self { local, handle, local_done: false, remote_done: false, over: false, wants }
     }
 

@@ -94,7 +94,9 @@ pub struct ProbeOptions {
 impl ProbeOptions {
     /// Only opens connections, and few: a database starts a process for each.
     pub fn connect_only(&mut self) {
-        (self.http, self.every, self.grace) = (false, Duration::from_millis(250), self.timeout);
+        self.http = false;
+        self.every = Duration::from_millis(250);
+        self.grace = self.timeout;
     }
 }
 

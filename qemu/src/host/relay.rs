@@ -39,7 +39,8 @@ pub(crate) struct Lane {
 impl Relay {
     /// Opens a port of `host` and forwards it to the program at `to`. `None` if the port is in use.
     pub(crate) fn open(host: &mut Host, port: u16, to: SocketAddr) -> Option<Self> {
-        let (handle, listening) = (host.bind(port)?, host.listen(port));
+        let handle = host.bind(port)?;
+        let listening = host.listen(port);
         Some(Self { handle, port, to, listening, conns: Vec::new(), lanes: Vec::new() })
     }
 
@@ -116,7 +117,8 @@ mod tests {
     fn questions_reach_the_program_and_answers_their_asker() {
         let program = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         program.set_read_timeout(Some(Duration::from_secs(20))).unwrap();
-        let (mut witness, mut nodes) = (host(5), [host(18), host(19)]);
+        let mut witness = host(5);
+        let mut nodes = [host(18), host(19)];
         let to = program.local_addr().unwrap();
         let mut relay = Relay::open(&mut witness, 5581, to).unwrap();
         assert!(Relay::open(&mut witness, 5581, to).is_none());

@@ -70,7 +70,8 @@ struct Conn {
 impl Server {
     /// Opens the ports on a host. Of two protocols for one TCP port, FTP is served.
     pub(crate) fn new(name: &str, of: &RealServer, host: &mut Host) -> Self {
-        let (mut listeners, mut datagrams) = (Vec::new(), Vec::new());
+        let mut listeners = Vec::new();
+        let mut datagrams = Vec::new();
         for &(port, protocol) in &of.ports {
             match protocol {
                 Protocol::Udp => datagrams.extend(host.bind(port)),
@@ -210,7 +211,8 @@ mod tests {
         let [own_mac, client_mac] = [1, 2].map(|last| Mac([2, 0, 0, 0, 0, last]));
         let addresses = [Cidr { addr: own.into(), prefix: 24 }, Cidr::alone(vip.into())];
         let mut host = Host::new(own_mac, Plug(0), &addresses, 1, LabTime::ZERO);
-        let (vips, ports) = ([vip.into()].into(), [(53, Protocol::Udp)].into());
+        let vips = [vip.into()].into();
+        let ports = [(53, Protocol::Udp)].into();
         let mut server =
             Server::new("s", &RealServer { address: own.into(), vips, ports }, &mut host);
         let mut answer = |frame| {
@@ -223,7 +225,8 @@ mod tests {
         assert_eq!(answer(frames::arp_request(client_mac, client, vip)), None);
         assert!(answer(frames::arp_request(client_mac, client, own)).is_some());
 
-        let [from, to] = [SocketAddrV4::new(client, 999), SocketAddrV4::new(vip, 53)];
+        let from = SocketAddrV4::new(client, 999);
+        let to = SocketAddrV4::new(vip, 53);
         let inner = frames::datagram(from, to, b"?");
         let mut outer = [&inner[..20], &inner].concat();
         let mut header = Ipv4Packet::new_unchecked(&mut outer);

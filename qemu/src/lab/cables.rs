@@ -84,7 +84,8 @@ impl Lab {
     /// Adds a host that forwards datagrams and connections at this address to a program on this
     /// machine. Its cable is `lan-NAME`.
     pub fn add_relay(&self, name: &str, at: SocketAddr, to: SocketAddr) -> Result<()> {
-        let (address, port) = (at.ip(), at.port());
+        let address = at.ip();
+        let port = at.port();
         let home = lan::at_home(&self.boot, address).ok_or_else(|| {
             Error::Command(format!("the {name}'s address {address} is not on the nodes' first LAN"))
         })?;
@@ -116,7 +117,9 @@ impl Lab {
     }
 
     fn install<T>(&self, work: impl FnOnce(&mut Installer<'_>) -> T) -> T {
-        let (boot, options, place) = (&self.boot, &self.core.options, &self.place);
+        let boot = &self.boot;
+        let options = &self.core.options;
+        let place = &self.place;
         self.core.pump.with(|world| work(&mut Installer { boot, options, place, world }))
     }
 

@@ -69,7 +69,8 @@ impl Lab {
 
     /// Gives a disk that is in no machine a partition with data, as another system would leave it.
     pub fn fill_disk(&self, serial: &str) -> Result<()> {
-        let (path, what) = (self.unplugged(serial)?, format!("cannot fill the disk {serial}"));
+        let path = self.unplugged(serial)?;
+        let what = format!("cannot fill the disk {serial}");
         let mebibytes = path.metadata().context(&what)?.len() >> 20;
         disk::make(&path, &[("used", mebibytes.max(3) - 2)])?;
         let file = File::options().write(true).open(&path).context(&what)?;
@@ -83,7 +84,8 @@ impl Lab {
 
     /// Plugs a disk into a machine. It stays there when the machine is switched off.
     pub fn plug_disk(&self, node: &str, serial: &str) -> Result<()> {
-        let (machine, path) = (self.machine_of(node)?, self.unplugged(serial)?);
+        let machine = self.machine_of(node)?;
+        let path = self.unplugged(serial)?;
         if self.machine(node)?.pid.is_some() {
             let [drive, device] = bay(serial, &path);
             self.monitor(node, &format!("drive_add 0 {drive:?}"))?;

@@ -83,7 +83,8 @@ pub(crate) fn serve(core: &Core, machine: &Machine, messages: &Receiver<Message>
 impl Actor<'_> {
     fn on(&mut self) -> Result<()> {
         self.last_reset = None;
-        let (machine, core) = (self.machine, self.core);
+        let machine = self.machine;
+        let core = self.core;
         let (child, control) = machine.launch(&core.options)?;
         let hear = control.try_clone();
         let hear = hear.context("cannot use a control socket")?;

@@ -136,10 +136,12 @@ pub(crate) fn arguments(ends: &MachineEnds, options: &Options) -> Vec<String> {
         add("-append", &[&node.append, append].concat());
     }
     for (n, nic) in ends.nics.iter().enumerate() {
-        let (path, mac) = (escape(&nic.path), nic.mac);
+        let path = escape(&nic.path);
+        let mac = nic.mac;
         let cable = format!("stream,id=net{n},server=off,addr.type=unix,addr.path={path}");
         add("-netdev", &cable);
-        let (model, id) = (options.nic_model.device(), nic_id(n));
+        let model = options.nic_model.device();
+        let id = nic_id(n);
         let mut device = format!("{model},id={id},netdev=net{n},mac={mac},romfile=");
         if let Some(slot) = node.nics.get(n).and_then(|nic| nic.pci.as_deref()) {
             // `0000:00:05.0` is slot 5, function 0.

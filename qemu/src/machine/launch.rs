@@ -73,7 +73,8 @@ impl Machine {
                 return Err(self.fail(format!("QEMU ended at once ({status}): {words}")));
             }
             if Instant::now() > deadline {
-                let (seconds, words) = (HELLO_WITHIN.as_secs(), self.last_words());
+                let seconds = HELLO_WITHIN.as_secs();
+                let words = self.last_words();
                 let what = format!("QEMU did not start within {seconds} s: {words}");
                 return Err(self.fail(what));
             }

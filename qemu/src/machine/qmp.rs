@@ -73,7 +73,8 @@ mod tests {
         assert_eq!(refused, Said::Answer(8, Err("no such NIC".to_owned())));
         let event =
             of(r#"{"timestamp": {"seconds": 2}, "event": "RESET", "data": {"guest": true}}"#);
-        let (name, data) = ("RESET".to_owned(), json!({"guest": true}));
+        let name = "RESET".to_owned();
+        let data = json!({"guest": true});
         assert_eq!(event, Said::Event { name, data, at: Duration::from_secs(2) });
     }
 }

@@ -424,7 +424,8 @@ impl Fabric {
         }
         if cable.watched == Some(1 - end) {
             // A claim counts on any VLAN, also on a wrong one.
-            let (node, frame) = (&cable.ends[1 - end].name, vlan::stripped(&data));
+            let node = &cable.ends[1 - end].name;
+            let frame = vlan::stripped(&data);
             let named = [connects_to(&frame), speaks_for(&frame).map(|(vip, ..)| vip)];
             for vip in named.iter().flatten().filter_map(|vip| self.positions.get(vip)) {
                 self.ownership.extend(self.vips[*vip].observe(now, node, &frame));

@@ -152,10 +152,12 @@ fn windows(frames: &[Sighting], old: &Tenure, new: &Tenure, found: &mut Vec<Over
     let theirs = spans(frames, new);
     for (old_from, old_until) in spans(frames, old) {
         for &(new_from, new_until) in &theirs {
-            let (from, until) = (old_from.max(new_from), old_until.min(new_until));
+            let from = old_from.max(new_from);
+            let until = old_until.min(new_until);
             if from <= until {
                 let evidence = evidence(frames, old, new, from, until);
-                let (old, new) = (Arc::clone(&old.node), Arc::clone(&new.node));
+                let old = Arc::clone(&old.node);
+                let new = Arc::clone(&new.node);
                 found.push(Overlap { vip: frames[0].vip, old, new, from, until, evidence });
             }
         }

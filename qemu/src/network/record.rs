@@ -103,7 +103,8 @@ pub(crate) struct Ownership {
 
 impl VipRecord {
     pub(super) fn new(vip: IpAddr) -> Self {
-        let (sightings, released) = (VecDeque::new(), HashSet::new());
+        let sightings = VecDeque::new();
+        let released = HashSet::new();
         Self { vip, sightings, room: SIGHTINGS, recent: Vec::new(), told: Vec::new(), released }
     }
 
@@ -243,14 +244,17 @@ mod tests {
 
     #[test]
     fn passing_a_connection_on_marks_the_frames_up_to_the_next_claim() {
-        let (vip, node) = (std::net::Ipv4Addr::new(192, 168, 0, 33), Arc::from("a"));
+        let vip = std::net::Ipv4Addr::new(192, 168, 0, 33);
+        let node = Arc::from("a");
         let segment = |from: [u8; 4], to: [u8; 4], flags: u8| {
             let ip = [0x45, 0, 0, 40, 0, 0, 0, 0, 64, 6, 0, 0];
             let tcp = [0, 80, 0, 80, 0, 0, 0, 0, 0, 0, 0, 0, 0x50, flags, 0, 0, 0, 0, 0, 0];
             let packet = [&ip[..], &from, &to, &tcp].concat();
             frames::ethernet(Mac([2; 6]), Mac([4; 6]), EtherType::IPV4, &packet)
         };
-        let (client, syn, ack) = ([192, 168, 0, 100], 0x02, 0x10);
+        let client = [192, 168, 0, 100];
+        let syn = 0x02;
+        let ack = 0x10;
         let accept = segment(vip.octets(), client, syn | ack);
         let claim = frames::arp_announcement(Mac([2; 6]), vip);
         // An open gate also passes on segments of established connections.

@@ -171,7 +171,8 @@ impl World {
         }
         self.settle(now);
         for change in self.fabric.take_ownership() {
-            let (vip, owners) = (change.vip, change.owners);
+            let vip = change.vip;
+            let owners = change.owners;
             // Hundreds of addresses that move together would fill the timeline.
             if owners.len() > 1 || self.fabric.vips().take(FEW).any(|known| known == vip) {
                 self.journal.add(change.at, Event::Owners { vip, owners });

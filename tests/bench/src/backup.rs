@@ -51,7 +51,8 @@ impl Samples {
 /// Makes so many backups with each pattern of writes.
 pub fn run(times: usize, mut progress: impl FnMut(&str)) -> impl Report {
     let story = Story::dark_on(cluster(vec![repository::table()].leak()), |machines| {
-        (machines.memory_mb, machines.volume_mb) = (MEMORY_MB + RESTIC_MB, 4096);
+        machines.memory_mb = MEMORY_MB + RESTIC_MB;
+        machines.volume_mb = 4096;
     });
     let data = tempfile::tempdir().expect("a directory");
     let _repository = Repository::join(&story, data.path(), &[]);
@@ -62,7 +63,8 @@ pub fn run(times: usize, mut progress: impl FnMut(&str)) -> impl Report {
     let port = story.port(&active);
     let asks = |path: &str| ask(port, path, Duration::from_secs(300)).expect("an answer");
     asks("/fill");
-    let (mut report, mut numbers) = (BackupReport::default(), UPLOADS..);
+    let mut report = BackupReport::default();
+    let mut numbers = UPLOADS..;
     for round in 1..=times {
         for ((title, word), found) in PATTERNS.iter().zip(&mut report.patterns) {
             progress(&format!("writes {title}, {round} of {times}"));
@@ -88,7 +90,8 @@ impl fmt::Display for BackupReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "{:<44}{:>10}{:>18}{:>8}", "", "normal", "during a backup", "ratio")?;
         for ((title, _), Pattern { normal, with_backup }) in PATTERNS.iter().zip(&self.patterns) {
-            let (before, during) = (normal.mean(), with_backup.mean());
+            let before = normal.mean();
+            let during = with_backup.mean();
             let what = format!("synchronous writes a second, {title}");
             writeln!(f, "{what:<44}{before:>10}{during:>18}{:>8.2}", share(during, before))?;
             let what = "the longest of them, ms";

@@ -238,7 +238,8 @@ impl fmt::Display for GateReport {
         )?;
         for pings in &self.pings {
             let edges = (pings.ratios.first(), pings.ratios.last());
-            let (low, high) = (edges.0.unwrap_or(&0.0), edges.1.unwrap_or(&0.0));
+            let low = edges.0.unwrap_or(&0.0);
+            let high = edges.1.unwrap_or(&0.0);
             writeln!(
                 f,
                 "{:<22}{:>14}{:>14}{:>14.3}{:>20}",

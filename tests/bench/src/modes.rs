@@ -126,13 +126,16 @@ impl fmt::Display for ModesReport {
             self.times
         )?;
         writeln!(f, "{:<16}{:>18}{:>18}{:>8}", "", "with-group", "everywhere", "ratio")?;
-        let (one, other) = (&self.with_group, &self.everywhere);
+        let one = &self.with_group;
+        let other = &self.everywhere;
         for (fault, one, other) in [
             ("power-loss", &one.power_loss, &other.power_loss),
             ("service-crash", &one.service_crash, &other.service_crash),
             ("graceful-move", &one.graceful_move, &other.graceful_move),
         ] {
-            let (ratio, one, other) = (other.share(one), one.to_string(), other.to_string());
+            let ratio = other.share(one);
+            let one = one.to_string();
+            let other = other.to_string();
             writeln!(f, "{fault:<16}{one:>18}{other:>18}{ratio:>8.2}")?;
         }
         Ok(())

@@ -92,7 +92,8 @@ pub fn run(plan: Comparison<'_>, mut report: impl FnMut(&str)) -> Result<impl Re
         options.probe.every = ASKS;
     };
     let mut theirs = Side::new(plan.beside.map_or("keepalived", |_| "other kodo"));
-    let (mut ours, mut predicted) = (Side::new("kodo"), vec![String::new(); ROWS.len()]);
+    let mut ours = Side::new("kodo");
+    let mut predicted = vec![String::new(); ROWS.len()];
     for setup in [Setup::Plain, Setup::Equal, Setup::List, Setup::Fast, Setup::Routed] {
         if plan.chosen(setup).next().is_none() {
             continue;
@@ -173,9 +174,12 @@ fn measure(
     plan: Comparison<'_>,
     report: &mut impl FnMut(&str),
 ) {
-    let (lab, name, times) = (pair.lab(), side.name, plan.times);
+    let lab = pair.lab();
+    let name = side.name;
+    let times = plan.times;
     report(&format!("{name}: boot"));
-    let (_router, start) = (setup.router(lab), lab.mark());
+    let _router = setup.router(lab);
+    let start = lab.mark();
     lab.power_on_all().expect("power");
     answered_by(lab, |_| true);
     let boot = millis(lab.now() - start.at);
@@ -188,7 +192,10 @@ fn measure(
         Some([idle, under_load(1, || watch(pair, plan.loaded))])
     };
     match setup {
-        Setup::Plain => (side.boot, side.false_alarms) = (Some(boot), false_alarms()),
+        Setup::Plain => {
+            side.boot = Some(boot);
+            side.false_alarms = false_alarms();
+        }
         Setup::Equal | Setup::List | Setup::Routed => {}
         Setup::Fast => side.false_alarms_at_10ms = false_alarms(),
     }
@@ -288,7 +295,8 @@ fn steady(lab: &Lab) {
 /// The false alarms in a time without faults: the changes of the VIP's owner, or the alarms in the
 /// logs if those are more.
 fn watch(pair: &dyn Pair, quiet: Duration) -> usize {
-    let (lab, from) = (pair.lab(), pair.lab().mark());
+    let lab = pair.lab();
+    let from = pair.lab().mark();
     let over = |lab: &Lab| (lab.now() >= from.at + quiet).then_some(());
     lab.wait_for("the end of the watch", 2 * quiet + SOON, over).expect("time goes on");
     let tenures = lab.wire().tenures(lab.boot().vips[0].addr);

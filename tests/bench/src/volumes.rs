@@ -89,7 +89,8 @@ pub fn run(times: usize, mut progress: impl FnMut(&str)) -> impl Report {
     for n in 1..=times {
         progress(&format!("with a volume: stall and resync, {n} of {times}"));
         story.lab.power_off(&other).expect("power");
-        let (start, before) = (Instant::now(), story.now());
+        let start = Instant::now();
+        let before = story.now();
         asks("/add/0");
         report.stall.push(start.elapsed());
         asks("/fill");
@@ -120,8 +121,10 @@ impl fmt::Display for VolumesReport {
         let median = |rates: &[u64]| rates.get(rates.len() / 2).copied().unwrap_or(0);
         let [bare, plain, mirrored] =
             [&self.bare, &self.plain, &self.mirrored].map(|samples| median(samples));
-        let (without, with) = (&self.takeover_without, &self.takeover_with);
-        let (resync, plain_resync) = (&self.resync_per_gib, &self.plain_resync_per_gib);
+        let without = &self.takeover_without;
+        let with = &self.takeover_with;
+        let resync = &self.resync_per_gib;
+        let plain_resync = &self.plain_resync_per_gib;
         writeln!(f, "median (worst) of {}, deadtime 500 ms", self.bare.len() / RATES)?;
         let mut row = |what: &str, [a, b, c]: [&dyn ToString; 3]| {
             writeln!(f, "{what:<36}{:>16}{:>16}{:>8}", a.to_string(), b.to_string(), c.to_string())

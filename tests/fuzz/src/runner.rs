@@ -198,7 +198,8 @@ impl Guard {
         origin: impl FnOnce() -> Origin + Clone,
         bytes: &[u8],
     ) -> Result<(), Box<Crash>> {
-        let (since, input) = (Instant::now(), bytes.to_vec());
+        let since = Instant::now();
+        let input = bytes.to_vec();
         *lock(&self.0) = Some(Attempt { origin: origin.clone()(), since, input });
         let result = attempt(target, bytes);
         *lock(&self.0) = None;

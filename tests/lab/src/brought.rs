@@ -81,7 +81,8 @@ fn tool(program: &str, arguments: &[&str]) {
 /// a working directory that no layer contains.
 pub fn container(dir: &Path) {
     let (_, nginx) = build(&pair_with(dir, "recipe = \"nginx\"\n"));
-    let (root, page) = (dir.join("nginx"), dir.join("page"));
+    let root = dir.join("nginx");
+    let page = dir.join("page");
     std::fs::create_dir(&root).expect("a directory");
     lay_out(&nginx.tree, &root);
     std::fs::write(root.join("var/www/html/first.html"), "of the first layer").expect("a page");
@@ -96,7 +97,8 @@ pub fn container(dir: &Path) {
     symlink("/dev/stderr", logs.join("error.log")).expect("a link");
     std::fs::write(&page, "from the second layer").expect("a page");
     let layout = dir.join("layout").display().to_string();
-    let (image, page) = (format!("{layout}:web"), page.display().to_string());
+    let image = format!("{layout}:web");
+    let page = page.display().to_string();
     tool("umoci", &["init", "--layout", &layout]);
     tool("umoci", &["new", "--image", &image]);
     tool("umoci", &["insert", "--image", &image, &root.display().to_string(), "/"]);
@@ -191,7 +193,8 @@ pub fn secured(dir: &Path, plain: u16, secure: u16) {
 pub fn program(dir: &Path) {
     let source = dir.join("server.rs");
     std::fs::write(&source, PROGRAM).expect("a source file");
-    let (source, target) = (source.display().to_string(), dir.join("server"));
+    let source = source.display().to_string();
+    let target = dir.join("server");
     let target = target.display().to_string();
     let words = ["--edition=2024", "-O", "-C", "target-feature=+crt-static"];
     let words = [&words[..], &["-o", &target, &source]].concat();

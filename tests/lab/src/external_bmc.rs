@@ -22,7 +22,8 @@ const RESET: [u8; 2] = [0x04, 0xa1];
 /// Starts the simulator. QEMU connects to it at this port.
 pub fn start(home: &Path, port: u16) -> Daemon {
     let listen = |port| TcpListener::bind((Ipv4Addr::LOCALHOST, port)).expect("a port");
-    let (outer, inner) = (listen(port), listen(0).local_addr().expect("an address"));
+    let outer = listen(port);
+    let inner = listen(0).local_addr().expect("an address");
     let settings = format!("serial 15 127.0.0.1 {} codec VM\n", inner.port());
     let (process, _) = ipmi_sim(home, 0, &settings).expect("ipmi_sim, of openipmi");
     std::thread::spawn(move || {
@@ -39,7 +40,8 @@ pub fn start(home: &Path, port: u16) -> Daemon {
 
 /// Runs until one side is gone.
 fn relay(mut machine: &TcpStream, bmc: &TcpStream) -> Result<()> {
-    let (mut timeout, mut fed) = (Duration::MAX, None::<Instant>);
+    let mut timeout = Duration::MAX;
+    let mut fed = None::<Instant>;
     loop {
         if let Some(request) = pass(machine, bmc)?.windows(8).find(|bytes| bytes.starts_with(&SET))
         {

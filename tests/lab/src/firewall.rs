@@ -48,8 +48,8 @@ pub struct Arrival {
 impl Probe {
     /// The packet. Its number is in the IP header's identifier, and selects its source port.
     fn encode(self, number: u16) -> Vec<u8> {
-        let (port, addresses) =
-            (FIRST_PORT + number, [self.from.octets(), self.to.ip().octets()].concat());
+        let port = FIRST_PORT + number;
+        let addresses = [self.from.octets(), self.to.ip().octets()].concat();
         let ports = [port.to_be_bytes(), self.to.port().to_be_bytes()].concat();
         let (mut payload, sum_at) = match self.protocol {
             ICMP => ([&[8, 0, 0, 0][..], &port.to_be_bytes(), &[0, 0]].concat(), 2),
@@ -138,9 +138,11 @@ impl Bench {
     /// Each LAN is given by the addresses of the router and those of its host, all with a prefix of 24.
     /// The first host is the router's default gateway.
     pub fn new(lans: &[(&[&str], &[&str])]) -> Bench {
-        let (router, mut hosts) = (Host::alone(), Vec::new());
+        let router = Host::alone();
+        let mut hosts = Vec::new();
         for (lan, (own, others)) in lans.iter().enumerate() {
-            let (host, name) = (Host::alone(), format!("eth{lan}"));
+            let host = Host::alone();
+            let name = format!("eth{lan}");
             router.link(&host, &name);
             router.ip(&format!("link set {name} group {}", lan + 1));
             for (end, addresses) in [(&router, own), (&host, others)] {
@@ -181,7 +183,8 @@ impl Bench {
                 .split("packets ")
                 .skip(1)
                 .filter_map(|rest| rest.split(' ').next()?.parse().ok());
-            let (counts, arrived) = (Vec::<usize>::from_iter(counts), arrivals(&recorders));
+            let counts = Vec::<usize>::from_iter(counts);
+            let arrived = arrivals(&recorders);
             if counts
                 == [
                     probes.len(),

@@ -166,7 +166,8 @@ impl Drop for Daemon {
 /// Copies frames from the cable to the NIC, until the cable is closed.
 fn inward(mut nic: &File, cable: &UnixStream) -> std::io::Result<()> {
     let mut cable = BufReader::with_capacity(8 * FRAME, cable);
-    let (mut length, mut frame) = ([0; 4], Vec::new());
+    let mut length = [0; 4];
+    let mut frame = Vec::new();
     loop {
         cable.read_exact(&mut length)?;
         frame.resize(u32::from_be_bytes(length) as usize, 0);

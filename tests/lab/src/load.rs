@@ -83,12 +83,15 @@ impl Requests {
         allow_many_sockets();
         client.sysctl("ipv4/ip_local_port_range", "1024 65535");
         let results = Arc::new(Mutex::new(Vec::new()));
-        let (shared, start) = (Arc::clone(&results), Instant::now());
-        let (mut open, mut begun) = (VecDeque::<Request>::new(), 0);
+        let shared = Arc::clone(&results);
+        let start = Instant::now();
+        let mut open = VecDeque::<Request>::new();
+        let mut begun = 0;
         let step = move || {
             let now = due(start, per_second);
             for _ in std::mem::replace(&mut begun, now)..now {
-                let (stream, began) = (dial(to, None), Instant::now());
+                let stream = dial(to, None);
+                let began = Instant::now();
                 open.push_back(Request { stream, began, answer: None });
             }
             let wanted = |request: &Request| match request.answer {
@@ -101,7 +104,8 @@ impl Requests {
                 .collect();
             let _ = poll(&mut all, Some(&Timespec::default()));
             let ready: Vec<bool> = all.iter().map(|polled| !polled.revents().is_empty()).collect();
-            let (mut ready, mut results) = (ready.into_iter(), shared.lock().expect("no panic"));
+            let mut ready = ready.into_iter();
+            let mut results = shared.lock().expect("no panic");
             open.retain_mut(|request| {
                 let end = ready.next().filter(|is_ready| *is_ready).and_then(|_| request.advance());
                 let end = end.or((request.began.elapsed() >= GIVE_UP).then_some(false));
@@ -193,7 +197,8 @@ impl Pings {
     /// A source of requests on a host.
     pub fn new(client: &Host, to: Ipv4Addr) -> Pings {
         let raw = || rustix::net::socket(AddressFamily::INET, SocketType::RAW, Some(ipproto::ICMP));
-        let (socket, to) = (client.enter(raw).expect("a raw socket"), SocketAddrV4::new(to, 0));
+        let socket = client.enter(raw).expect("a raw socket");
+        let to = SocketAddrV4::new(to, 0);
         sockopt::set_socket_timeout(&socket, Timeout::Recv, Some(GIVE_UP)).expect("a timeout");
         Pings { socket, to }
     }
@@ -246,7 +251,8 @@ impl Flood {
 
     /// Sends so many packets at a rate.
     pub fn send(&mut self, count: u32, per_second: u32) {
-        let (start, first) = (Instant::now(), self.sent);
+        let start = Instant::now();
+        let first = self.sent;
         while self.sent - first < count {
             sleep(STEP);
             while u64::from(self.sent - first) < due(start, per_second).min(count.into()) {

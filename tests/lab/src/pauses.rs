@@ -31,7 +31,8 @@ impl Pauses {
     /// Begins to watch, at the priority of the lab.
     pub fn watch(story: &Story) -> Pauses {
         let (report, looks) = mpsc::channel();
-        let (origin, began) = (story.now().at, Instant::now());
+        let origin = story.now().at;
+        let began = Instant::now();
         thread::spawn(move || {
             let mut previous = origin;
             loop {

@@ -139,7 +139,8 @@ impl Repository {
 
     /// The paths and sizes of the server's files.
     pub fn files(&self) -> Vec<(PathBuf, u64)> {
-        let (mut files, mut directories) = (Vec::new(), vec![self.data.clone()]);
+        let mut files = Vec::new();
+        let mut directories = vec![self.data.clone()];
         while let Some(directory) = directories.pop() {
             for entry in fs::read_dir(directory).expect("a directory").flatten() {
                 match entry.metadata() {

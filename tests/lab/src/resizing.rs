@@ -28,10 +28,11 @@ impl Resizing {
         wiring: fn(Boot) -> Boot,
         hardware: fn(&mut Options),
     ) -> Resizing {
-        let (boot, image) =
-            (wiring(Boot::read(&boot_json(large)).expect("a boot.json")), disk(small, name));
+        let boot = wiring(Boot::read(&boot_json(large)).expect("a boot.json"));
+        let image = disk(small, name);
         let story = Story::dark_from(large, boot, |options| {
-            (options.disk_image, options.memory_mb) = (Some(image), 256);
+            options.disk_image = Some(image);
+            options.memory_mb = 256;
             hardware(options);
         });
         story
@@ -72,8 +73,10 @@ impl Resizing {
 
     /// Runs it to its end. A new node boots while the last of the others has the image on trial.
     pub fn finish(&self, grows: bool) {
-        let (story, before, mut kodo, mut nodes) =
-            (&self.story, self.story.now(), self.begin(grows), self.story.nodes());
+        let story = &self.story;
+        let before = self.story.now();
+        let mut kodo = self.begin(grows);
+        let mut nodes = self.story.nodes();
         let mut new = nodes.pop().filter(|_| grows);
         let ended = story.waits("kodo resize", STEP, |lab| {
             if let Some(new) =

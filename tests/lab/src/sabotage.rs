@@ -15,7 +15,8 @@ pub const SPINS: &str = "192.168.0.67";
 
 /// The cluster's image, with the library added to the root of one service.
 pub fn boot(cluster: Cluster, service: &str) -> Boot {
-    let (mut tree, library) = (Tree::default(), compile("tests/lab/src/sabotage.c", &["-shared"]));
+    let mut tree = Tree::default();
+    let library = compile("tests/lab/src/sabotage.c", &["-shared"]);
     tree.file(&format!("srv/{service}/sabotage.so"), 0o755, library, "the lab");
     tree.file(
         &format!("srv/{service}/etc/ld.so.preload"),
@@ -37,7 +38,8 @@ pub fn with_signaller(cluster: Cluster) -> Boot {
 
 /// Compiles a C file of the source tree.
 pub fn compile(source: &str, options: &[&str]) -> Vec<u8> {
-    let (home, mut cc) = (tempfile::tempdir().expect("a directory"), Command::new("cc"));
+    let home = tempfile::tempdir().expect("a directory");
+    let mut cc = Command::new("cc");
     cc.args(options).args(["-fPIC", "-Wall", "-Wextra", "-Werror"]).current_dir(&home);
     assert!(cc.arg(workspace().join(source)).status().expect("cc").success());
     std::fs::read(home.path().join("a.out")).expect("the result")

@@ -48,7 +48,8 @@ impl Scripted {
         let mut own = Tree::default();
         own.file(NAME, 0o755, init.into_bytes(), NAME);
         let shell = || -> kodo_image::Result<Vec<u8>> {
-            let (packages, keep) = (&["busybox-static".to_owned()], &Patterns::new(&[])?);
+            let packages = &["busybox-static".to_owned()];
+            let keep = &Patterns::new(&[])?;
             let wanted = debian::Wanted {
                 suite: None,
                 whole: &[],
@@ -83,7 +84,8 @@ impl Scripted {
 
     /// Runs a command on the first machine, and returns its output in one line.
     pub fn run(&self, command: &str) -> String {
-        let (node, before) = (self.0.nodes().next().expect("a machine"), self.0.mark());
+        let node = self.0.nodes().next().expect("a machine");
+        let before = self.0.mark();
         self.0.type_in(node, format!("{command}\n").as_bytes()).expect("a console");
         self.answer(node, before)
     }

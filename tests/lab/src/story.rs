@@ -488,7 +488,8 @@ impl Story {
 
     /// Whether a frame on any cable contained these bytes since a mark.
     pub fn is_on_the_wire(&self, since: Mark, bytes: impl AsRef<[u8]>) -> bool {
-        let (bytes, cables) = (bytes.as_ref(), self.lab.wire().cables().into_iter());
+        let bytes = bytes.as_ref();
+        let cables = self.lab.wire().cables().into_iter();
         let mut frames = cables.flat_map(|cable| self.lab.wire().frames(&cable.name, since.at));
         frames.any(|frame| frame.data.windows(bytes.len()).any(|part| part == bytes))
     }

@@ -130,7 +130,8 @@ pub fn tunnel_end(host: &Host, vip: Ipv4Addr) -> (Running, Arc<AtomicUsize>) {
     let [outer, inner] = sockets.map(|socket| socket.expect("a raw socket"));
     set_socket_timeout(&outer, Timeout::Recv, Some(TICK)).expect("a timeout");
     let longest = Arc::new(AtomicUsize::new(0));
-    let (seen, mut buffer) = (Arc::clone(&longest), vec![0; 1 << 16]);
+    let seen = Arc::clone(&longest);
+    let mut buffer = vec![0; 1 << 16];
     let step = move || {
         if let Ok((length, _)) = rustix::net::recv(&outer, &mut buffer[..], RecvFlags::empty()) {
             let packet = &buffer[usize::from(buffer[0] & 0xf) * 4..length];

@@ -14,7 +14,8 @@ fn main() {
     // A failed assertion also counts as noticed.
     std::panic::set_hook(Box::new(|_| {}));
     let outcome = search(&setting, jobs, None, |_| {});
-    let (states, name) = (outcome.unique, setting.name);
+    let states = outcome.unique;
+    let name = setting.name;
     match outcome.violation {
         Some(violation) => println!("killed \"{}\" in {name}, {states} states", violation.promise),
         None => println!("{states} states of {name}"),

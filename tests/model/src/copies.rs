@@ -215,7 +215,8 @@ impl World<'_> {
         let Some(mut disks) = self.state.copies else { return };
         disks.copies[n].leaving = disks.copies[n].role == DrbdRole::Frozen;
         if !disks.copies[n].leaving {
-            (disks.copies[n].role, disks.copies[n].going) = (DrbdRole::Secondary, false);
+            disks.copies[n].role = DrbdRole::Secondary;
+            disks.copies[n].going = false;
             let answers = |what: &Cargo| matches!(what, Cargo::Volume { .. });
             self.state.flights.retain(|flight| flight.to != n || !answers(&flight.what));
             self.volume(n, Outcome::Stopped);
@@ -238,7 +239,8 @@ impl World<'_> {
         let flows = self.replicates();
         let Some(disks) = &mut self.state.copies else { return };
         let accepts = |n: &usize| {
-            let (copy, node) = (&disks.copies[*n], &self.state.nodes[*n]);
+            let copy = &disks.copies[*n];
+            let node = &self.state.nodes[*n];
             let alone = copy.flag == Flag::Alone && disks.link != Link::Synced;
             let runs = node.brain.is_some() && node.paused.is_none();
             copy.role == DrbdRole::Primary

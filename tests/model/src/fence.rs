@@ -23,7 +23,8 @@ impl World<'_> {
 
     /// Cuts a node's power. Only a living peer learns of that, and restores it.
     pub(crate) fn power_off(&mut self, n: usize, life: u8) {
-        let (left, all) = (self.state.environment.left, self.setting.budget);
+        let left = self.state.environment.left;
+        let all = self.setting.budget;
         let had_one_cut =
             (left.faults + 1, left.cuts + 1, left.moves) == (all.faults, all.cuts, all.moves);
         if had_one_cut && self.state.nodes[n].acts && self.state.environment.cut != 0 {

@@ -187,9 +187,12 @@ impl Judge {
 
     pub(crate) fn life_begins(&mut self, n: usize) {
         let record = &mut self.records[n];
-        (record.known, record.view, record.stops_by) = (0, 0, None);
+        record.known = 0;
+        record.view = 0;
+        record.stops_by = None;
         record.heard = [None; NODES];
-        (record.grace, record.gated_until) = (0, 0);
+        record.grace = 0;
+        record.gated_until = 0;
     }
 
     /// A machine continues whose clock stood still, or only its loop.
@@ -250,7 +253,8 @@ impl Judge {
         if epoch <= self.records[n].known {
             self.breaks(Broken::EpochFell);
         }
-        let (wait, accept) = (setting.wait(), setting.policy == Policy::Accept);
+        let wait = setting.wait();
+        let accept = setting.policy == Policy::Accept;
         for other in (0..nodes.len()).filter(|other| *other != n) {
             let Tenure::Open { life } = self.records[other].tenure else {
                 continue;
@@ -283,7 +287,9 @@ impl Judge {
     pub(crate) fn begins(&mut self, n: usize, life: u8, epoch: u64) {
         let record = &mut self.records[n];
         record.tenure = Tenure::Open { life };
-        (record.epoch, record.known, record.stops_by) = (epoch, record.known.max(epoch), None);
+        record.epoch = epoch;
+        record.known = record.known.max(epoch);
+        record.stops_by = None;
     }
 
     /// The newest tenure known to a node.

@@ -102,7 +102,8 @@ impl Setting {
     }
 
     fn allows(&self, state: &State, step: Move) -> bool {
-        let (environment, nodes) = (&state.environment, &state.nodes);
+        let environment = &state.environment;
+        let nodes = &state.nodes;
         let left = environment.left;
         let fault = left.faults > 0;
         match step {
@@ -135,7 +136,8 @@ impl Setting {
 
     fn may_answer(&self, state: &State, reach: u8) -> bool {
         let environment = &state.environment;
-        let (gained, lost) = (reach & !environment.reach, environment.reach & !reach);
+        let gained = reach & !environment.reach;
+        let lost = environment.reach & !reach;
         let back = |n: usize| gained & (1 << n) == 0 || state.now >= environment.lost_at[n] + DWELL;
         let paid = lost == 0 || (environment.left.faults > 0 && environment.left.arbiter > 0);
         let one = reach.count_ones() <= 1 || environment.cut == 0;
@@ -148,7 +150,8 @@ impl Setting {
         let mut state = state.clone();
         let number = self.list().position(|other| other == step).map_or(0, |n| n + 1);
         state.environment.next = u8::try_from(number).unwrap_or(u8::MAX);
-        (state.judge.calm, state.judge.mended_since) = (0, None);
+        state.judge.calm = 0;
+        state.judge.mended_since = None;
         state.environment.idle = 0;
         let now = state.now;
         let left = &mut state.environment.left;
@@ -160,7 +163,8 @@ impl Setting {
                 let since = state.nodes[n].paused.take();
                 let stood = now - since.unwrap_or(now);
                 let node = &mut state.nodes[n];
-                (node.stood, node.stalled) = (node.stood + stood, false);
+                node.stood = node.stood + stood;
+                node.stalled = false;
                 node.next_ping = (node.next_ping + stood).max(now);
                 state.judge.resumes(n, since.is_some(), now, self);
             }

@@ -56,7 +56,8 @@ impl Searched {
             history.push(step);
             return self.setting.play(&state, step);
         }
-        let (mut moves, mut marks) = (vec![step], 0);
+        let mut moves = vec![step];
+        let mut marks = 0;
         while moves == [Move::Tick] {
             history.append(&mut moves);
             state = world::tick(&self.setting, state, None);
@@ -107,7 +108,9 @@ fn begin(setting: &Setting, cast: &Cast, resizing: Option<Resizing>) -> State {
         }
     }
     if let Some(resizing) = &mut state.resizing {
-        (resizing.has_begun, state.judge.calm, state.judge.mended_since) = (true, 0, None);
+        resizing.has_begun = true;
+        state.judge.calm = 0;
+        state.judge.mended_since = None;
     }
     state
 }
@@ -216,7 +219,8 @@ fn walk(model: &Searched, seed: u64, marks: &AtomicU16) -> Option<Violation> {
     // One step in so many is a fault or a repair. A calm cluster gets a fault at once.
     let odds = 2 + dice(usize::MAX, model.setting.patience.into());
     let begin = dice(usize::MAX, model.begins.len());
-    let (mut state, mut history) = (model.begins[begin].clone(), Vec::new());
+    let mut state = model.begins[begin].clone();
+    let mut history = Vec::new();
     loop {
         let mut moves = Vec::new();
         model.setting.moves(&state, &mut moves);
@@ -234,8 +238,10 @@ fn walk(model: &Searched, seed: u64, marks: &AtomicU16) -> Option<Violation> {
 
 /// Follows so many random histories, and counts each as a state.
 fn walk_all(model: &Searched, walks: u64, threads: usize, limit: Option<Duration>) -> Outcome {
-    let (start, next, marks, found) =
-        (Instant::now(), AtomicU64::new(0), AtomicU16::new(0), OnceLock::new());
+    let start = Instant::now();
+    let next = AtomicU64::new(0);
+    let marks = AtomicU16::new(0);
+    let found = OnceLock::new();
     let work = || {
         while found.get().is_none() && limit.is_none_or(|limit| start.elapsed() < limit) {
             let seed = next.fetch_add(1, Ordering::Relaxed);
@@ -252,7 +258,8 @@ fn walk_all(model: &Searched, walks: u64, threads: usize, limit: Option<Duration
             scope.spawn(work);
         }
     });
-    let (done, marks) = (next.into_inner().min(walks), marks.into_inner());
+    let done = next.into_inner().min(walks);
+    let marks = marks.into_inner();
     Outcome {
         unique: usize::try_from(done).unwrap_or(usize::MAX),
         ticks: model.counts.ticks.load(Ordering::Relaxed),
@@ -304,7 +311,8 @@ pub fn search(
         let path = found.get(name)?.clone();
         let first = path.clone().into_states();
         let begin = begins.iter().position(|begin| Some(begin) == first.first())?;
-        let (mut state, mut history) = (begins[begin].clone(), Vec::new());
+        let mut state = begins[begin].clone();
+        let mut history = Vec::new();
         for step in path.into_actions() {
             state = checker.model().advance(state, step, &mut history);
         }

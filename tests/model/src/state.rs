@@ -154,7 +154,8 @@ pub(crate) struct Witness {
 impl Witness {
     /// A witness that starts at `now` and has forgotten its votes.
     pub(crate) fn start(life: u8, drift: i64, now: u64, records: Table) -> Witness {
-        let (hold_off, now) = (Duration::from_nanos(HOLD_OFF), clock(drift, now));
+        let hold_off = Duration::from_nanos(HOLD_OFF);
+        let now = clock(drift, now);
         Witness { granter: Granter::new(life.into(), hold_off, now, Some(records)), life, drift }
     }
 
@@ -280,8 +281,10 @@ impl State {
     /// Switches a machine off, and drops the messages on their way to it.
     pub(crate) fn switch_off(&mut self, n: usize) {
         let node = &mut self.nodes[n];
-        (node.brain, node.acts) = (None, false);
-        (node.paused, node.stalled) = (None, false);
+        node.brain = None;
+        node.acts = false;
+        node.paused = None;
+        node.stalled = false;
         node.inbox.clear();
         self.flights
             .retain(|flight| flight.to != n || matches!(flight.what, Cargo::PowerOff { .. }));

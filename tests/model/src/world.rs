@@ -110,7 +110,8 @@ impl World<'_> {
                 && self.state.resizing.is_some_and(|resizing| resizing.favoured != n);
             if self.state.environment.reach & (1 << n) != 0 && !is_cut_off {
                 let node = &self.state.nodes[n];
-                let (asked, life) = (node.local(now), node.lives);
+                let asked = node.local(now);
+                let life = node.lives;
                 self.fly(n, HOP, Cargo::Pong { asked, life });
             }
         }
@@ -130,7 +131,9 @@ impl World<'_> {
         let node = &mut self.state.nodes[n];
         node.boots_at = None;
         node.lives += 1;
-        (node.booted, node.stood, node.next_ping) = (now, 0, now);
+        node.booted = now;
+        node.stood = 0;
+        node.next_ping = now;
         let life = node.lives;
         self.say(n, || format!("boots, life {life}"));
         let config = self.state.resizing.map_or_else(
@@ -408,7 +411,8 @@ impl World<'_> {
         assert_eq!(path, LINK, "there is one path");
         let bytes: Arc<[u8]> = bytes.into();
         let claim = self.engine(from).claim(GROUP);
-        let (tenure, holds) = (claim.tenure, claim.hold == Hold::Holding);
+        let tenure = claim.tenure;
+        let holds = claim.hold == Hold::Holding;
         let life = self.state.nodes[from].lives;
         let cut = self.setting.cut(self.state.environment.cut);
         for to in (0..self.state.nodes.len()).filter(|to| *to != from) {

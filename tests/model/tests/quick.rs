@@ -44,7 +44,9 @@ fn resizing_holds_for_200_seeds_with_three_faults() {
         .into_iter()
         .filter(|setting| setting.resize.is_some() && setting.walks.is_none())
     {
-        (setting.budget.faults, setting.budget.cuts, setting.budget.crashes) = (3, 2, 3);
+        setting.budget.faults = 3;
+        setting.budget.cuts = 2;
+        setting.budget.crashes = 3;
         setting.walks = Some(200);
         if let Some(violation) = search(&setting, 1, None, |_| {}).violation {
             panic!(

@@ -87,7 +87,8 @@ impl Site {
     #[must_use]
     pub fn new(address: IpAddr) -> Site {
         let key = || KeyPair::generate().expect("a key");
-        let (own_key, server_key) = (key(), key());
+        let own_key = key();
+        let server_key = key();
         let mut own = CertificateParams::default();
         own.is_ca = IsCa::Ca(BasicConstraints::Unconstrained);
         own.distinguished_name.push(DnType::CommonName, "authority");
@@ -149,7 +150,8 @@ impl Site {
     /// `rsyslogd` for `udp`, `tcp` or `tls`. Its output is JSON with the fields that it parsed.
     #[must_use]
     pub fn rsyslog(&self, port: u16, transport: &str) -> Server {
-        let (address, directory) = (self.address, self.path().display());
+        let address = self.address;
+        let directory = self.path().display();
         let (module, driver) = match transport {
             "udp" => ("imudp", ""),
             "tcp" => ("imtcp", ""),
@@ -212,7 +214,8 @@ impl Site {
     /// `chronyd` on port 123. It serves the host's time plus some hours, and changes no clock.
     #[must_use]
     pub fn chrony(&self, hours_ahead: u8) -> Server {
-        let (address, directory) = (self.address, self.path().display());
+        let address = self.address;
+        let directory = self.path().display();
         let config = format!(
             "bindaddress {address}\nallow\nlocal stratum 3\ncmdport 0\nbindcmdaddress /\n\
              pidfile {directory}/chrony.pid\n"

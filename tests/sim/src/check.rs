@@ -192,14 +192,16 @@ impl Checks {
 
     /// Checks the start of a group's first resource on a node that did not run the group.
     pub(crate) fn starts(&mut self, now: At, id: usize, group: usize, machines: &[Machine]) {
-        let (hearing, declared_dead) = (&self.hearing, self.declared_dead);
+        let hearing = &self.hearing;
+        let declared_dead = self.declared_dead;
         let eye = Eye { machines, hearing, declared_dead };
         self.takeover.starts(now, id, group, &eye);
     }
 
     pub(crate) fn bound(&mut self, now: At, id: usize, group: usize, machines: &[Machine]) {
         self.exclusive.bound(now, id, group);
-        let (hearing, declared_dead) = (&self.hearing, self.declared_dead);
+        let hearing = &self.hearing;
+        let declared_dead = self.declared_dead;
         let eye = Eye { machines, hearing, declared_dead };
         let found = self.takeover.bound(now, id, group, &eye);
         // A machine whose clock stood still trusts the heartbeats that waited for it.

@@ -163,7 +163,8 @@ fn text(plan: &ClusterPlan, file: File, key: &str) -> String {
         write(format_args!("initdead = \"{0}ms\"\nlinkwait = \"{0}ms\"\n", wait.as_millis()));
     }
     if let Some((keepalive, deadtime)) = plan.times {
-        let (keepalive, deadtime) = (keepalive.as_millis(), deadtime.as_millis());
+        let keepalive = keepalive.as_millis();
+        let deadtime = deadtime.as_millis();
         write(format_args!("keepalive = \"{keepalive}ms\"\ndeadtime = \"{deadtime}ms\"\n"));
     } else if file == File::Slower {
         // Three times the profile's deadtime.
@@ -270,7 +271,8 @@ impl std::fmt::Display for Entry<'_> {
             writeln!(f, "heartbeat = \"udp\"")?;
         }
         if plan.inside {
-            let (mac, last) = (hex(CROSSOVER_PORT), node + 1);
+            let mac = hex(CROSSOVER_PORT);
+            let last = node + 1;
             writeln!(
                 f,
                 "[[node.nic]]\nrole = \"lan\"\nmac = \"{mac}\"\naddress = [\"10.0.0.{last}/16\"]"
@@ -396,7 +398,8 @@ struct Constraint(Rule);
 impl std::fmt::Display for Constraint {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         let pair = |f: &mut std::fmt::Formatter<'_>, group, with, score: &str| {
-            let (group, with) = (group_name(group), group_name(with));
+            let group = group_name(group);
+            let with = group_name(with);
             writeln!(f, "[[colocation]]\ngroup = \"{group}\"\nwith = \"{with}\"\nscore = {score}")
         };
         match self.0 {
@@ -404,7 +407,8 @@ impl std::fmt::Display for Constraint {
             Rule::Apart(group, with) => pair(f, group, with, "\"never\""),
             Rule::Worth(group, with, score) => pair(f, group, with, &score.to_string()),
             Rule::After { first, then, must } => {
-                let (first, then) = (group_name(first), group_name(then));
+                let first = group_name(first);
+                let then = group_name(then);
                 let kind = if must { "must" } else { "should" };
                 writeln!(f, "[[order]]\nfirst = \"{first}\"\nthen = \"{then}\"\nkind = \"{kind}\"")
             }
@@ -473,7 +477,8 @@ mod tests {
             (32, Policy::Quorum),
         ] {
             let mut plan = calm(1).cluster;
-            (plan.nodes, plan.policy) = (nodes, policy);
+            plan.nodes = nodes;
+            plan.policy = policy;
             plan.pings = false;
             plan.baud = (nodes <= 5).then_some(115_200);
             plan.lines = nodes;
@@ -490,7 +495,8 @@ mod tests {
     fn each_line_has_two_ends() {
         let mut plan = calm(1).cluster;
         assert_eq!(lines_of(&plan, 1), [(0, 0)]);
-        (plan.nodes, plan.lines) = (3, 3);
+        plan.nodes = 3;
+        plan.lines = 3;
         assert_eq!(lines_of(&plan, 0), [(0, 1), (2, 2)]);
         assert_eq!(lines_of(&plan, 2), [(1, 1), (2, 0)]);
     }

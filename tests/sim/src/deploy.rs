@@ -60,7 +60,8 @@ pub(crate) struct Deploy {
 
 impl Deploy {
     pub(crate) fn new(whole: &Plan) -> Option<Deploy> {
-        let (plan, nodes) = (whole.deploy?, 0..whole.cluster.nodes);
+        let plan = whole.deploy?;
+        let nodes = 0..whole.cluster.nodes;
         let run = if plan.restarts { Run::Version { restarts: true } } else { Run::Reload };
         let settings = [Subject::Peers, Subject::Filter].into_iter().filter(|_| plan.has_settings);
         let steps = [Subject::Service(WEB, run)].into_iter().chain(settings).map(Step::Try);
@@ -211,7 +212,8 @@ impl World {
 
     /// The service's process, if there is one, reads the installed version.
     pub(crate) fn load_version(&mut self, id: usize) {
-        let (now, flaw) = (self.now(), self.flaw());
+        let now = self.now();
+        let flaw = self.flaw();
         let Some(site) = self.deploy.as_mut().map(|deploy| &mut deploy.sites[id]) else { return };
         let machine = &mut self.machines[id];
         let Some(process) = &mut machine.kernel.services[0].process else { return };

@@ -173,7 +173,8 @@ impl World {
         let now = self.now();
         let machine = &mut self.machines[id];
         let (file, config) = machine.staged.take().unzip();
-        (machine.stored, machine.adopted) = (file.filter(|_| self.plan.cluster.disks), config);
+        machine.stored = file.filter(|_| self.plan.cluster.disks);
+        machine.adopted = config;
         let runs = machine.adopted.as_ref().map(|config| config.engine.file_hash);
         if runs != Some(hash) {
             self.checks.broken("7", now, "a node adopts what nobody staged there");
@@ -247,7 +248,8 @@ impl World {
                 let said = engine.group(GroupId::from_index(group));
                 let started = said.state == RunState::Started;
                 if started != machine.holds(group) {
-                    let (name, state) = (Name(id), said.state);
+                    let name = Name(id);
+                    let state = said.state;
                     return Err(format!("{name} says that group {} is {state:?}", group + 1));
                 }
             }

@@ -28,7 +28,8 @@ pub(crate) struct Shot {
 
 impl World {
     pub(crate) fn fence(&mut self, by: usize, node: NodeId) {
-        let (life, target) = (self.machines[by].life, node.index());
+        let life = self.machines[by].life;
+        let target = node.index();
         let wait = self.machines[by].rng.time(ms(200), ms(2500));
         self.queue.after(wait, Event::Shot(Shot { by, life, target }));
     }

@@ -109,7 +109,8 @@ impl Fleet<'_> {
             let work = || {
                 while !stop.load(Ordering::Relaxed) {
                     let Some((at, seed)) = self.next(&mut accounts()) else { break };
-                    let (scenario, began) = (self.scenarios[at], Instant::now());
+                    let scenario = self.scenarios[at];
+                    let began = Instant::now();
                     let failures = one(scenario, seed, &tally, done);
                     accounts()[at].spent +=
                         began.elapsed() / if scenario.is_random() { RANDOM_SHARE } else { 1 };

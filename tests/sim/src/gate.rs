@@ -66,7 +66,8 @@ impl Gate {
 impl World {
     /// Sets a gate. In a planned move, this ends or begins the tenure of a VIP that stays bound.
     pub(crate) fn set_gate(&mut self, id: usize, vip: VipIndex, passage: Passage) {
-        let (now, group) = (self.now(), usize::from(vip.0));
+        let now = self.now();
+        let group = usize::from(vip.0);
         let machine = &mut self.machines[id];
         let local = machine.clock.local(now);
         let gate = Gate::new(passage, local);

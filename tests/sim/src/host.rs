@@ -78,7 +78,8 @@ impl World {
         let seen = &mut self.host.seen[group];
         if let Some(router) = self.router.as_ref().filter(|_| group == 0) {
             let Some(machine) = router.next_hop() else { return self.facts.unrouted.push(now) };
-            (seen.vip, seen.waiting) = (Some(cluster::mac(machine, cluster::LAN_PORT)), None);
+            seen.vip = Some(cluster::mac(machine, cluster::LAN_PORT));
+            seen.waiting = None;
         }
         let waited = seen.waiting.map_or(Duration::ZERO, |since| now - since);
         if patience.is_some_and(|patience| waited > patience) {

@@ -221,7 +221,8 @@ impl World {
             return false;
         }
         let rng = &mut self.tape.rng;
-        let (at, count) = (rng.index(bytes.len()), 1 + rng.index(8));
+        let at = rng.index(bytes.len());
+        let count = 1 + rng.index(8);
         let extra = rng.bytes(count);
         bytes.splice(at..at, extra);
         true
@@ -328,9 +329,11 @@ impl World {
         if counted {
             self.facts.counted += 1;
         }
-        let (before, after) = (plain(before), plain(after));
+        let before = plain(before);
+        let after = plain(after);
         if before != after {
-            let (before, after) = (format!("{before:?}"), format!("{after:?}"));
+            let before = format!("{before:?}");
+            let after = format!("{after:?}");
             let same = before.bytes().zip(after.bytes()).take_while(|(a, b)| a == b);
             let from = same.count().saturating_sub(60);
             let part = |text: &str| text.chars().skip(from).take(160).collect::<String>();
@@ -349,7 +352,8 @@ impl World {
 fn plain(mut status: Status) -> Status {
     status.counters = Counters::default();
     status.last_event.clear();
-    (status.alerts, status.last_alert) = (0, None);
+    status.alerts = 0;
+    status.last_alert = None;
     status
 }
 

@@ -180,7 +180,8 @@ mod tests {
 
     #[test]
     fn it_answers_for_what_it_has_and_serves_what_runs() {
-        let (early, late) = (Duration::from_millis(9), Duration::from_millis(10));
+        let early = Duration::from_millis(9);
+        let late = Duration::from_millis(10);
         let vip = cluster::vip(0);
         let mut kernel = Kernel::new(MAC, OWN, &crate::scenario::calm(1).cluster);
         kernel.gates[0] = open_until(late);
@@ -206,7 +207,8 @@ mod tests {
         let vip = cluster::vip(0);
         let mut kernel = Kernel::new(MAC, OWN, &crate::scenario::calm(1).cluster);
         kernel.gates[0] = open_until(Duration::from_millis(10));
-        let (early, late) = (Duration::ZERO, Duration::from_millis(10));
+        let early = Duration::ZERO;
+        let late = Duration::from_millis(10);
         let says = |sender| {
             let arp = Arp { request: true, mac: MAC, sender, target: vip };
             packet::arp(packet::BROADCAST, arp, [0; 6])

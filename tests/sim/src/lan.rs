@@ -84,7 +84,8 @@ impl World {
     }
 
     fn cross(&mut self, id: usize, frame: &Rc<Frame>) {
-        let (other, out) = (1 - id, id == 0);
+        let other = 1 - id;
+        let out = id == 0;
         let beat = packet::parse(&frame.bytes) == Packet::Heartbeat;
         if !self.wires.joined(Net::Private, id, other, beat) {
             return;
@@ -138,7 +139,8 @@ impl World {
             let stations = machines.chain([Wire::Host]).chain(witness);
             for wire in stations {
                 let meant = wire != from && known.is_none_or(|known| known == wire);
-                let (sender, hearer) = (station(from), station(wire));
+                let sender = station(from);
+                let hearer = station(wire);
                 if meant && self.wires.joined(Net::Lan, sender, hearer, beat) {
                     self.leaves_switch(wire, first.after, &frame);
                 }
@@ -222,7 +224,8 @@ impl World {
         }
         let done = start + time(bytes.len());
         *free = done;
-        let (other, out) = (end.peer, end.out);
+        let other = end.peer;
+        let out = end.out;
         let wire = match self.plan.cluster.nodes {
             2 => Wire::Serial,
             _ => Wire::Line(end.line),

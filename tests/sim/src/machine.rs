@@ -230,7 +230,9 @@ impl Machine {
     pub(crate) fn forget(&mut self, lit: bool) {
         self.life += 1;
         self.node = None;
-        (self.adopted, self.offered, self.staged) = (None, None, None);
+        self.adopted = None;
+        self.offered = None;
+        self.staged = None;
         self.kernel.forget();
         for port in &mut self.ports {
             *port = Port { lit: port.lit && lit, ..Port::default() };

@@ -291,7 +291,9 @@ impl World {
 
     /// Notices requests that wait, and detaches a disk that has failed. False if it has done that.
     fn look_at_disk(&mut self, id: usize) -> bool {
-        let (now, ills, is_blocked) = (self.now(), self.machines[id].ills, self.is_blocked(id));
+        let now = self.now();
+        let ills = self.machines[id].ills;
+        let is_blocked = self.is_blocked(id);
         let timeout = self.files.of(File::Same).volumes[0].disk_timeout;
         let other = *self.copy(1 - id);
         let copy = self.copy(id);
@@ -309,8 +311,10 @@ impl World {
         let was_connected = copy.link == Link::Synced && other.session == copy.session;
         let was_written = copy.role == DrbdRole::Primary || other.role == DrbdRole::Primary;
         copy.disconnect();
-        (copy.attached, copy.flagging, copy.is_named, copy.is_stalled) =
-            (false, false, false, false);
+        copy.attached = false;
+        copy.flagging = false;
+        copy.is_named = false;
+        copy.is_stalled = false;
         self.copy(id).has_failed = ills.failed_volume
             || timed_out.is_some_and(|since| self.is_beyond_path_failover(since));
         self.copy(1 - id).is_ahead |= was_connected && was_written && self.replicates();
@@ -406,7 +410,8 @@ impl World {
         let session = mirror.sessions;
         for (at, copy) in mirror.copies.iter_mut().enumerate() {
             copy.session = session;
-            (copy.silent, copy.flagging) = (None, false);
+            copy.silent = None;
+            copy.flagging = false;
             copy.link = match equal {
                 true => Link::Synced,
                 false if at == source => Link::Source,
@@ -438,17 +443,23 @@ impl World {
     /// The resync ends on both sides, if its connection still works.
     fn synced(&mut self, id: usize, session: u32) {
         let flows = self.replicates();
-        let [source, target] = [*self.copy(id), *self.copy(1 - id)];
+        let source = *self.copy(id);
+        let target = *self.copy(1 - id);
         let whole = [source, target].iter().all(|copy| copy.session == session);
         if !whole || source.link != Link::Source || target.link != Link::Target || !flows {
             return;
         }
         let copy = self.copy(1 - id);
-        (copy.mark, copy.newest, copy.link) = (Mark::Pair, source.newest, Link::Synced);
-        (copy.data_id, copy.is_ahead) = (source.current_id(), false);
+        copy.mark = Mark::Pair;
+        copy.newest = source.newest;
+        copy.link = Link::Synced;
+        copy.data_id = source.current_id();
+        copy.is_ahead = false;
         let is_writing = self.machines[id].disk.is_busy();
         let copy = self.copy(id);
-        (copy.link, copy.data_id, copy.is_ahead) = (Link::Synced, source.current_id(), false);
+        copy.link = Link::Synced;
+        copy.data_id = source.current_id();
+        copy.is_ahead = false;
         copy.awaits_disk = is_writing;
         let wait = self.machines[id].rng.time(ms(1), ms(500));
         self.later(id, wait, Happening::Mirror(Step::Cleared(session)));
@@ -500,7 +511,8 @@ impl World {
                 }
                 DrbdRole::Waiting(mount) => {
                     let copy = self.copy(id);
-                    (copy.role, copy.flagging) = (DrbdRole::Secondary, false);
+                    copy.role = DrbdRole::Secondary;
+                    copy.flagging = false;
                     let given_up = Happening::Done(mount, Err(ActError::Errno(4)));
                     self.later(id, ms(0), given_up);
                     self.later(id, wait, Happening::Mirror(Step::Unmounted(token)));
@@ -551,7 +563,8 @@ impl World {
         }
         let Some(mirror) = &mut self.mirror else { return };
         for id in (0..2).filter(|id| writes[*id]) {
-            let [own, other] = [mirror.copies[id], mirror.copies[1 - id]];
+            let own = mirror.copies[id];
+            let other = mirror.copies[1 - id];
             if own.newest != mirror.acknowledged {
                 let text = format!("{} writes to an old copy", Name(id));
                 self.checks.broken("9", now, &text);
@@ -568,7 +581,8 @@ impl World {
     /// Whether a write to a machine's copy is acknowledged now.
     fn accepts_writes(&self, id: usize, flows: bool) -> bool {
         let Some(mirror) = &self.mirror else { return false };
-        let [own, other] = [&mirror.copies[id], &mirror.copies[1 - id]];
+        let own = &mirror.copies[id];
+        let other = &mirror.copies[1 - id];
         let works = |id: usize| {
             let ills = self.machines[id].ills;
             mirror.copies[id].attached && !ills.stalled_volume && !ills.failed_volume

@@ -113,7 +113,9 @@ fn try_parse(frame: &[u8]) -> Option<Packet<'_>> {
                         let bytes = ip.body.get(at..)?.first_chunk::<2>()?;
                         Some(u16::from_be_bytes(*bytes))
                     };
-                    let (from, to, len) = (word(0)?, word(2)?, usize::from(word(4)?));
+                    let to = word(2)?;
+                    let len = usize::from(word(4)?);
+                    let from = word(0)?;
                     if word(6)? != 0 && checksum(&pseudo(&ip)) != 0 {
                         return None;
                     }

@@ -29,7 +29,8 @@ impl World {
         if id < self.plan.cluster.nodes {
             self.story.world(now, format_args!("{} is powered on", Name(id)));
         } else {
-            let (name, of) = (Name(id), Name(machine.plan.node));
+            let name = Name(id);
+            let of = Name(machine.plan.node);
             self.story.world(now, format_args!("{name} is powered on, a twin of {of}"));
         }
         self.later(id, boot, Happening::Boot);
@@ -79,7 +80,8 @@ impl World {
         let now = self.now();
         let machine = &mut self.machines[id];
         let rng = &mut machine.rng;
-        let (boot, seed) = (rng.bits(), rng.bits());
+        let boot = rng.bits();
+        let seed = rng.bits();
         let mut soon = |low, high| rng.time(ms(low), ms(high));
         let waits = [soon(5, 300), soon(5, 300), soon(2, 60), soon(5, 80)];
         machine.clock = Clock::new(machine.plan.ppm, machine.plan.uptime, now);

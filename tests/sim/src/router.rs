@@ -37,7 +37,9 @@ pub(crate) struct Speaker {
 
 impl Speaker {
     pub(crate) fn die(&mut self) {
-        (self.routes, self.is_heard, self.is_dead) = (Routes::default(), false, true);
+        self.routes = Routes::default();
+        self.is_heard = false;
+        self.is_dead = true;
     }
 }
 
@@ -112,9 +114,11 @@ impl World {
     pub(crate) fn route(&mut self) {
         let now = self.now();
         let Some(mut router) = self.router.take() else { return };
-        let (mut is_routed, mut is_served) = (false, true);
+        let mut is_routed = false;
+        let mut is_served = true;
         for id in 0..router.sessions.len() {
-            let (machine, before) = (&mut self.machines[id], router.sessions[id].routes);
+            let machine = &mut self.machines[id];
+            let before = router.sessions[id].routes;
             let local = if machine.answers() { machine.clock.local(now) } else { Duration::MAX };
             let is_connected = machine.ports[usize::from(LAN_PORT)].carrier;
             let speaks = is_connected

@@ -143,7 +143,8 @@ impl Search<'_> {
                 plan.wires.retain(|(wire, _)| !gone(*wire));
                 plan.episodes.retain_mut(|episode| match &mut episode.fault {
                     Fault::Apart { these, those, .. } => {
-                        (*these, *those) = (these.without(last), those.without(last));
+                        *these = these.without(last);
+                        *those = those.without(last);
                         *these != Part::default() && *those != Part::default()
                     }
                     _ => true,

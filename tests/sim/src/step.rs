@@ -101,7 +101,8 @@ impl World {
         match happening {
             Happening::PortReady(port) => {
                 let entry = &mut machine.ports[usize::from(port)];
-                (entry.ready, entry.lit) = (true, true);
+                entry.ready = true;
+                entry.lit = true;
                 let mac = crate::cluster::mac(id, port);
                 self.step(id, Input::PortReady(Port(port), mac));
                 self.links();
@@ -261,13 +262,15 @@ impl World {
         let late = machine.rng.time(Duration::ZERO, machine.plan.wake);
         // The kernel's timer is never early, and never finer than a microsecond.
         let at = machine.clock.world(deadline).max(now + us(1)) + late;
-        let (life, version) = (machine.life, machine.timer.0);
+        let life = machine.life;
+        let version = machine.timer.0;
         self.queue.at(at, Event::Machine(id, life, Happening::Wake(version)));
     }
 
     /// Answers a health check that has this much time left. It waits while the volume does.
     fn probe(&mut self, id: usize, token: Token, group: usize, left: Duration) {
-        let (now, waits) = (self.now(), group == 0 && self.is_blocked(id));
+        let now = self.now();
+        let waits = group == 0 && self.is_blocked(id);
         let machine = &mut self.machines[id];
         let (wait, result) = match machine.kernel.services[group].process {
             Some(_) if waits && left > ms(100) => {

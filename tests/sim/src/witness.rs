@@ -206,10 +206,13 @@ impl World {
                 };
                 let bytes = witness.codec.answer(&answer);
                 let back = Udp { from: udp.to, to: udp.from, body: &bytes };
-                let (granted, asker) = (answer.word == Word::Granted, answer.node.index());
+                let granted = answer.word == Word::Granted;
+                let asker = answer.node.index();
                 let bytes = packet::udp((from, MAC), WITNESS, ip.source, back);
                 if answer.word != Word::Idle {
-                    let (name, word, holder) = (Name(asker), answer.word, answer.holder);
+                    let name = Name(asker);
+                    let word = answer.word;
+                    let holder = answer.holder;
                     self.story.world(now, format_args!("witness to {name}: {word:?}, {holder:?}"));
                 }
                 self.witness_writes();

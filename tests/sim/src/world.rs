@@ -220,7 +220,8 @@ impl World {
         let all_reach = (0..plan.cluster.nodes).all(|id| self.reaches(id, Wire::Host));
         self.checks.cabled(self.now(), all_reach);
         for id in 0..self.machines.len() {
-            let (old, new) = (self.machines[id].ills, Ills::of(id, faults.iter()));
+            let old = self.machines[id].ills;
+            let new = Ills::of(id, faults.iter());
             if old != new {
                 self.ail(id, old, new);
             }
@@ -231,8 +232,8 @@ impl World {
 
     /// Repairs everything once the cluster has endured the lasting faults.
     fn endure(&mut self) {
-        let (now, unserved) =
-            (self.now(), self.unserved().or_else(|| Some((0, self.unexplained()?))));
+        let now = self.now();
+        let unserved = self.unserved().or_else(|| Some((0, self.unexplained()?)));
         let may_flap = self.is_lease_flooded()
             || self.is_quorum_flapping()
             || self.may_use_unsteady(unserved.map(|(group, _)| group));

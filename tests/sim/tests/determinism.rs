@@ -28,7 +28,8 @@ fn a_story_changes_nothing_and_a_plan_survives_json() {
     let json = serde_json::to_string(&plan).expect("JSON");
     let again = serde_json::from_str(&json).expect("a plan");
     let work = || {
-        let (bare, told) = (run(&plan, false), run(&again, true));
+        let bare = run(&plan, false);
+        let told = run(&again, true);
         assert_eq!(bare.hash, told.hash);
         assert!(bare.story.is_empty() && !told.story.is_empty());
     };

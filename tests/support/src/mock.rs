@@ -20,12 +20,14 @@ pub struct Request {
 impl Request {
     /// Reads a request. `None` if the client leaves before its end, or does not speak HTTP.
     pub fn read(stream: impl Read) -> Option<Request> {
-        let (mut stream, mut head) = (BufReader::new(stream), String::new());
+        let mut stream = BufReader::new(stream);
+        let mut head = String::new();
         while !head.ends_with("\r\n\r\n") && stream.read_line(&mut head).ok()? > 0 {}
         let mut headers = [httparse::EMPTY_HEADER; 128];
         let mut parsed = httparse::Request::new(&mut headers);
         parsed.parse(head.as_bytes()).ok().filter(httparse::Status::is_complete)?;
-        let (method, path) = (parsed.method?.to_owned(), parsed.path?.to_owned());
+        let method = parsed.method?.to_owned();
+        let path = parsed.path?.to_owned();
         let mut request = Request { method, path, head, body: Vec::new() };
         request.body = vec![0; request.header("content-length").unwrap_or("0").parse().ok()?];
         stream.read_exact(&mut request.body).ok().map(|()| request)
@@ -57,7 +59,8 @@ pub struct Response {
 impl Response {
     /// An answer with a status and a body.
     pub fn new(status: u16, body: impl Into<Vec<u8>>) -> Response {
-        let (head, body) = (format!("HTTP/1.1 {status} X\r\n"), body.into());
+        let head = format!("HTTP/1.1 {status} X\r\n");
+        let body = body.into();
         let length = format!("Content-Length: {}", body.len());
         Response { head, body }.with(&length).with("Connection: close")
     }

@@ -25,7 +25,8 @@ const COMPLETIONS: [(&str, &str); 3] = [
 /// Writes the package into a directory, and returns its path.
 pub(super) fn build(command: &Path, directory: &Path) -> Result<PathBuf> {
     let tree = emptied("package")?;
-    let (documents, pages) = (tree.join("usr/share/doc/kodo"), tree.join("usr/share/man/man1"));
+    let documents = tree.join("usr/share/doc/kodo");
+    let pages = tree.join("usr/share/man/man1");
     copy(command, &tree.join("usr/bin/kodo"))?;
     for (name, place) in FILES {
         copy(&workspace().join("xtask/debian").join(name), &tree.join(place))?;

@@ -11,7 +11,8 @@ const MDBOOK: &str = "0.5.2";
 
 /// Builds the site, checks its links, and returns its directory.
 pub(crate) fn build() -> Result<PathBuf> {
-    let (book, site) = (emptied("book")?, emptied(&format!("kodo-{VERSION}-manual"))?);
+    let book = emptied("book")?;
+    let site = emptied(&format!("kodo-{VERSION}-manual"))?;
     let sources = book.join("src");
     copy_manual(&sources)?;
     fs::write(sources.join("SUMMARY.md"), summary(&sources)?)?;

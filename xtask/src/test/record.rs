@@ -16,7 +16,8 @@ pub(super) fn sources(root: &Path) -> Result<u64> {
         .output();
     let listed = listed.ok().filter(|listed| listed.status.success());
     let listed = listed.ok_or("the long suite needs Git, and a checkout")?;
-    let (names, mut digest) = (String::from_utf8(listed.stdout)?, DefaultHasher::new());
+    let names = String::from_utf8(listed.stdout)?;
+    let mut digest = DefaultHasher::new();
     for name in std::collections::BTreeSet::from_iter(names.split('\0')) {
         fs::read(root.join(name)).iter().for_each(|content| (name, content).hash(&mut digest));
     }

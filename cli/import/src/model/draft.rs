@@ -392,7 +392,8 @@ impl Draft {
             (None, None) => self.node(written, place),
             (None, Some(list)) => {
                 let names: Vec<_> = self.nodes.iter().map(|node| node.name.as_str()).collect();
-                let (word, names) = (shorten(written), names.join(", "));
+                let word = shorten(written);
+                let names = names.join(", ");
                 Err(Fault::new(
                     place,
                     format!("`{word}` is not among the nodes of {list}: {names}"),

@@ -40,7 +40,8 @@ impl Vip {
         interface: Option<Interface>,
         place: &Place,
     ) -> Self {
-        let (name, place) = ("vip".to_owned(), place.clone());
+        let name = "vip".to_owned();
+        let place = place.clone();
         Self {
             name,
             address,

@@ -65,10 +65,11 @@ pub(crate) fn read(
     disk: Disk<'_>,
 ) -> Result<BTreeSet<String>, Fault> {
     let given = [files, others].concat();
-    let (mut included, mut rulesets) = (BTreeSet::new(), Vec::new());
+    let mut included = BTreeSet::new();
+    let mut rulesets = Vec::new();
     for file in files {
-        let (mut tree, mut own) =
-            (Tree::new("/etc/nftables.conf", *file, &given, disk), Draft::default());
+        let mut tree = Tree::new("/etc/nftables.conf", *file, &given, disk);
+        let mut own = Draft::default();
         let chains = match iptables::is_saved(file.1) {
             true => iptables::read(*file),
             false => nft::read(&mut own, &mut tree, *file),

@@ -123,7 +123,9 @@ fn server(
     options: &[(&str, &str)],
     balancer: &mut Balancer,
 ) -> Result<(), &'static str> {
-    let (mut at, mut forward, mut share) = (Err("it lacks `-r`"), Forward::Direct, 1);
+    let mut at = Err("it lacks `-r`");
+    let mut forward = Forward::Direct;
+    let mut share = 1;
     for option in options {
         match *option {
             ("-r", written) => at = endpoint(written),

@@ -186,7 +186,9 @@ fn convert_lvs_timeouts(draft: &mut Draft, line: &Statement) {
     };
     let names = [("tcp", "tcp_timeout"), ("tcpfin", "tcp_fin_timeout"), ("udp", "udp_timeout")];
     let keys: Vec<_> = names.into_iter().filter_map(seconds).collect();
-    let (place, was, header) = (line.place.clone(), line.clone().shown(), "[balancing]");
+    let place = line.place.clone();
+    let was = line.clone().shown();
+    let header = "[balancing]";
     // Each node's file has the line.
     match draft.tables.iter().find(|table| table.header == header) {
         Some(known) if known.keys == keys => {}

@@ -109,10 +109,13 @@ fn real(
     probe: &Probe,
     servers: &mut Vec<Server>,
 ) -> Result<(), &'static str> {
-    let (place, mut probe) = (&line.place, probe.clone());
+    let place = &line.place;
+    let mut probe = probe.clone();
     let mut parts = line.written.take().split('"');
     let mut words = parts.next().unwrap_or("").split_whitespace();
-    let (written, mut forward, mut share) = (words.next().unwrap_or(""), Forward::Direct, 1);
+    let written = words.next().unwrap_or("");
+    let mut forward = Forward::Direct;
+    let mut share = 1;
     for word in words {
         match Forward::parse(word) {
             Some(method) => forward = method,
@@ -138,7 +141,8 @@ fn real(
         servers.push(server(Endpoint::parse(written)?));
         return Ok(());
     };
-    let (first, last) = (Endpoint::parse(first)?, Endpoint::parse(last)?);
+    let first = Endpoint::parse(first)?;
+    let last = Endpoint::parse(last)?;
     let range = match (first.address, last.address) {
         (IpAddr::V4(from), IpAddr::V4(to)) if from <= to => from..=to,
         _ => return Err("a range must go from an IPv4 address to a higher one"),

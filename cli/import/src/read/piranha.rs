@@ -108,7 +108,8 @@ pub(crate) fn read(draft: &mut Draft, files: &[File<'_>]) -> Result<(), Fault> {
 
 /// Adds both nodes, their addresses and their timing.
 fn directors(draft: &mut Draft, whole: &Part<'_>) {
-    let (global, place) = (&whole.lines, &whole.place);
+    let global = &whole.lines;
+    let place = &whole.place;
     for (name, usual) in [("service", "lvs"), ("backup_active", "1"), ("heartbeat", "1")] {
         global.parsed(name, |value| (value == usual).then_some(()));
     }
@@ -124,7 +125,8 @@ fn directors(draft: &mut Draft, whole: &Part<'_>) {
         if let Some(line) = global.0.iter().find(|line| line.name == names[0])
             && !addresses.is_empty()
         {
-            let (traffic, place) = (Traffic::Udp, line.place.clone());
+            let traffic = Traffic::Udp;
+            let place = line.place.clone();
             draft.media.push(Medium { traffic, interface: None, addresses, place });
         }
     }
@@ -189,7 +191,8 @@ fn service(draft: &mut Draft, part: &Part<'_>, forward: Forward) -> Result<Balan
             Ok(at) => {
                 let weight =
                     lines.get("weight").map_or(1, |line| weight(draft, &line.place, line.value()));
-                let (place, probe) = (server.place.clone(), probe.clone());
+                let place = server.place.clone();
+                let probe = probe.clone();
                 balancer.servers.push(Server { place, at, forward, weight, probe });
                 lines.report_unused(draft, FORMAT);
             }

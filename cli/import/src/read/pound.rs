@@ -69,7 +69,8 @@ fn configuration(draft: &mut Draft, top: &[Directive]) {
         client: Some(Time(10_000)),
         ignore_case: false,
     };
-    let (mut listeners, mut shared) = (Vec::new(), Vec::new());
+    let mut listeners = Vec::new();
+    let mut shared = Vec::new();
     for line in top {
         match (line.name.as_str(), Time::read(line.value())) {
             ("listenhttp" | "listenhttps", _) => listeners.push((line, defaults)),
@@ -113,9 +114,12 @@ fn listener(
     shared: &[Section],
 ) -> Result<(), Refusal> {
     let is_tls = block.name == "listenhttps";
-    let (mut address, mut number) = (IpAddr::from([0; 4]), if is_tls { 443 } else { 80 });
+    let mut address = IpAddr::from([0; 4]);
+    let mut number = if is_tls { 443 } else { 80 };
     let mut section = Section::new("[[proxy]]", &block.place, "");
-    let (mut certificates, mut level, mut headers) = (Vec::new(), 0, Headers::default());
+    let mut certificates = Vec::new();
+    let mut level = 0;
+    let mut headers = Headers::default();
     let keys = &mut section.keys;
     keys.extend(defaults.client.map(|time| ("client_timeout", quoted(time))));
     for line in &block.inner {

@@ -157,7 +157,8 @@ impl Scripts {
     pub(crate) fn unused(self, draft: &mut Draft) {
         for (name, scripts) in self.0 {
             for script in scripts.into_iter().filter(|script| !script.used) {
-                let (place, name) = (Place::new(&script.path, 1), shorten(&name));
+                let place = Place::new(&script.path, 1);
+                let name = shorten(&name);
                 match script.text.contains("conntrackd") {
                     true => draft.note(&place, &name, "built in: the nodes replicate forwarded connections without conntrackd"),
                     false => draft.lost(&place, &name, "no resource in the other files starts this script, so it does not run: add its program as a `[[service]]` if it is needed"),

@@ -119,7 +119,8 @@ fn host_and_ports(text: &str) -> (&str, Option<(u16, u16)>) {
 /// The text that replaces a `line` of a configuration: `new`, which may be empty, and a `# kodo:`
 /// comment with the reason and the old line.
 fn replaced(line: &str, new: &str, why: &str) -> String {
-    let (indent, old) = (&line[..line.len() - line.trim_start().len()], line.trim());
+    let indent = &line[..line.len() - line.trim_start().len()];
+    let old = line.trim();
     format!("{indent}{new}{}# kodo: {why}; was: {old}", if new.is_empty() { "" } else { "   " })
 }
 

@@ -46,7 +46,8 @@ pub(crate) fn lines<'a>(file: &str, text: &'a str) -> impl Iterator<Item = (Plac
 
 /// A line without its comment. A `#` in double quotes begins none.
 pub(crate) fn uncommented(line: &str) -> &str {
-    let (mut quoted, mut escaped) = (false, false);
+    let mut quoted = false;
+    let mut escaped = false;
     let end = line.find(|c| {
         quoted ^= c == '"' && !escaped;
         escaped = c == '\\' && !escaped;
@@ -98,7 +99,8 @@ mod tests {
         let wide = |bytes: fn(u16) -> [u8; 2]| -> Vec<u8> {
             text.encode_utf16().flat_map(bytes).collect()
         };
-        let (little, big) = (wide(u16::to_le_bytes), wide(u16::to_be_bytes));
+        let little = wide(u16::to_le_bytes);
+        let big = wide(u16::to_be_bytes);
         let marked = |mark: &[u8], rest: &[u8]| [mark, rest].concat();
         for saved in [
             text.as_bytes().to_vec(),

@@ -159,7 +159,8 @@ impl<'a> Tree<'a> {
         if let Some(file) = self.placed.get(pattern) {
             return Ok(vec![(pattern.to_owned(), file.clone())]);
         }
-        let ((directory, name), (old_home, home)) = (split(pattern), &self.home);
+        let (directory, name) = split(pattern);
+        let (old_home, home) = &self.home;
         let home = home.as_str();
         let roots = roots(home, old_home).map(|root| ("/", root));
         let beside = (!pattern.contains(['*', '?', '['])).then_some((directory, home));

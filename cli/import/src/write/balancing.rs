@@ -15,7 +15,8 @@ pub(super) fn add_vips(draft: &mut Draft) {
     if draft.vips().next().is_none() {
         let balancers = draft.balancers.iter().map(|balancer| (balancer.address, &balancer.place));
         let proxies = draft.proxies.iter().map(|proxy| (proxy.address, &proxy.section.place));
-        let (mut seen, mut vips) = (BTreeSet::new(), Vec::new());
+        let mut seen = BTreeSet::new();
+        let mut vips = Vec::new();
         for (address, place) in balancers.chain(proxies) {
             if !address.is_unspecified() && seen.insert(address) {
                 vips.push(Vip::new((address, None), None, place));

@@ -83,7 +83,8 @@ impl Writer<'_> {
 
     /// Adds a table to the draft, with `rule` as its origin.
     fn add_table(&mut self, rule: &Rule, header: &'static str, keys: Words) {
-        let (place, was) = (rule.place.clone(), rule.text.clone());
+        let place = rule.place.clone();
+        let was = rule.text.clone();
         self.draft.table(Table { place, was, header, keys, groups: Vec::new() });
     }
 

@@ -25,8 +25,8 @@ pub(super) fn add_vips(draft: &mut Draft, known: &Known) {
         .iter()
         .position(|group| group.members.iter().any(|member| member.vip().is_some()));
     let Some(home) = home.filter(|_| is_certain) else { return };
-    let (rules, uplink) =
-        (Vec::from_iter(draft.routing_rules().into_iter().cloned()), draft.uplink());
+    let rules = Vec::from_iter(draft.routing_rules().into_iter().cloned());
+    let uplink = draft.uplink();
     let mut sides = Vec::from_iter(rules.iter().flat_map(|rule| {
         rule.named(Field::In).chain(rule.named(Field::Out)).map(move |interface| (rule, interface))
     }));

@@ -15,7 +15,8 @@ const LINE: usize = 3;
 
 /// Removes the addresses beyond the limits of a cluster, with a note.
 pub(super) fn limit(draft: &mut Draft) {
-    let (mut all, mut v6) = (0, 0);
+    let mut all = 0;
+    let mut v6 = 0;
     draft.leave_out(|vip| {
         let is_v6 = vip.address.is_ipv6();
         if all == VIP_ADDRESSES || is_v6 && v6 == VIP_ADDRESSES_IPV6 {

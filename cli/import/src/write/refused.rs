@@ -115,12 +115,15 @@ pub(super) fn volumes(draft: &mut Draft, network: &Network) {
 /// draft, so tables are tried in batches: the size doubles after a success and halves after a
 /// refusal.
 pub(super) fn add_accepted_tables(draft: &mut Draft, network: &Network, tables: &[Table]) {
-    let (mut rest, mut count) = (tables, tables.len());
+    let mut rest = tables;
+    let mut count = tables.len();
     while let Some(first) = rest.first() {
-        let (kept, tried) = (draft.tables.len(), count.clamp(1, rest.len()));
+        let kept = draft.tables.len();
+        let tried = count.clamp(1, rest.len());
         draft.tables.extend_from_slice(&rest[..tried]);
         let Err(why) = validate(draft, network) else {
-            (rest, count) = (&rest[tried..], 2 * tried);
+            rest = &rest[tried..];
+            count = 2 * tried;
             continue;
         };
         draft.tables.truncate(kept);
@@ -139,7 +142,8 @@ pub(super) fn add_accepted_tables(draft: &mut Draft, network: &Network, tables: 
 
 /// Removes settings of groups.
 pub(super) fn settings(draft: &mut Draft, network: &Network) {
-    let (timing, serial) = (draft.timing.take(), std::mem::take(&mut draft.serial));
+    let timing = draft.timing.take();
+    let serial = std::mem::take(&mut draft.serial);
     if validate(draft, network).is_err() {
         let groups = draft.groups.iter_mut();
         let words: Vec<Words> = groups.map(|group| std::mem::take(&mut group.words)).collect();
@@ -150,13 +154,15 @@ pub(super) fn settings(draft: &mut Draft, network: &Network) {
                     && let Some((key, value)) = draft.groups[at].words.pop()
                 {
                     let Group { name, place, .. } = &draft.groups[at];
-                    let (place, what) = (place.clone(), format!("{name}: {key} = {value}"));
+                    let place = place.clone();
+                    let what = format!("{name}: {key} = {value}");
                     draft.note(&place, &what, &refusal(&why));
                 }
             }
         }
     }
-    (draft.timing, draft.serial) = (timing, serial);
+    draft.timing = timing;
+    draft.serial = serial;
 }
 
 /// Removes slow serial links, shortens the deadtime, or removes the old timing.

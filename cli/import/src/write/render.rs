@@ -219,7 +219,9 @@ fn service(out: &mut String, service: &Service) {
     let port = service.port.unwrap_or_default();
     let was = service.was.chars().filter(|c| !c.is_control());
     let was: String = was.take(60).collect();
-    let (place, name, recipe) = (&service.place, &service.name, service.recipe);
+    let place = &service.place;
+    let name = &service.name;
+    let recipe = service.recipe;
     let _ = writeln!(out, "\n[[service]]   # {place}: {was}\nname = \"{name}\"");
     let brought = match recipe {
         _ if service.is_carried => {

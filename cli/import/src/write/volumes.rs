@@ -146,7 +146,8 @@ fn two_replicas(draft: &Draft, group: &mut Group, resource: Option<&Resource>) {
     if hosts.len() != 2 {
         group.doubt = Some("REPLACE: the two nodes that have a replica of the volume");
     }
-    (group.prefer, group.only) = (nodes, true);
+    group.prefer = nodes;
+    group.only = true;
 }
 
 fn is_database(member: &Member) -> bool {

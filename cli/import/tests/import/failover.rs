@@ -33,7 +33,8 @@ fn lists_of_peers_may_have_the_own_address() {
         (&[3, 4], "", &[2, 4], 3),
         (&[2, 3, 4], "", &[2, 3, 4], 3),
     ] {
-        let (one, two) = (instance(120, one, more), instance(110, two, ""));
+        let one = instance(120, one, more);
+        let two = instance(110, two, "");
         let files = [("a.conf", &*one), ("b.conf", &*two)];
         let cluster = cluster_of(&files);
         assert_eq!(cluster.nodes.len(), count, "{one}{two}");
@@ -45,18 +46,21 @@ fn lists_of_peers_may_have_the_own_address() {
 
 #[test]
 fn a_guessed_node_that_a_failover_needs_is_reported() {
-    let (one, two) = (instance(120, &[3, 4], ""), instance(110, &[2, 4], ""));
+    let one = instance(120, &[3, 4], "");
+    let two = instance(110, &[2, 4], "");
     has(
         &warnings(&[("a.conf", &one), ("b.conf", &two)]),
         &["the group edge: without node3, it runs nowhere after node1 has failed", "no quorum"],
     );
     has(&warnings(&[("a.conf", &one)]), &["if `unicast_peer` lists this machine too"]);
 
-    let (one, two) = (instance(120, &[3, 4, 5], ""), instance(110, &[2, 4, 5], ""));
+    let one = instance(120, &[3, 4, 5], "");
+    let two = instance(110, &[2, 4, 5], "");
     has(&warnings(&[("a.conf", &one), ("b.conf", &two)]), &["node3 and node4, it does not start"]);
 
     // A part that no file includes counts as a machine.
-    let (one, two) = (instance(120, &[3], ""), instance(110, &[2], ""));
+    let one = instance(120, &[3], "");
+    let two = instance(110, &[2], "");
     let part = "global_defs {\n script_user root\n}\n";
     has(&warnings(&[("a.conf", &one), ("b.conf", &two), ("c.conf", part)]), &["without node3"]);
 }

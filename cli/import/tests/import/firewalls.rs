@@ -72,10 +72,8 @@ fn with(rule: &str) -> String {
 
 /// The tables that one more rule gives.
 fn tables_of(rule: &str) -> Vec<String> {
-    let (before, after) = (
-        tables(&text_of(&[PAIR, ("rules", NFT)]), "filter"),
-        text_of(&[PAIR, ("rules", &with(rule))]),
-    );
+    let before = tables(&text_of(&[PAIR, ("rules", NFT)]), "filter");
+    let after = text_of(&[PAIR, ("rules", &with(rule))]);
     lacks(&after, &["# What the new"]);
     tables(&after, "filter").into_iter().filter(|table| !before.contains(table)).collect()
 }

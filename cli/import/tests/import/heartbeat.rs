@@ -206,7 +206,8 @@ fn one_file_of_two_says_which_is_missing() {
         &["haresources:1: ha.cf: this file was not given"],
     );
     // An empty file, as after a failed copy.
-    let (cf, resources) = (("ha.cf", "node ash fir\n"), ("haresources", "# none\n"));
+    let cf = ("ha.cf", "node ash fir\n");
+    let resources = ("haresources", "# none\n");
     has(
         &notes_of(&[cf, resources])[0],
         &["haresources:1: haresources: the file defines no resource"],

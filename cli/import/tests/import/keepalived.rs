@@ -11,7 +11,8 @@ fn instance(lines: &str) -> String {
 
 /// `prefer` and `failback` for two nodes with these lines.
 fn pair(one: &str, two: &str) -> String {
-    let (one, two) = (instance(one), instance(two));
+    let one = instance(one);
+    let two = instance(two);
     let text = words_of(&[("a.conf", &one), ("b.conf", &two)]);
     let other = words_of(&[("b.conf", &two), ("a.conf", &one)]);
     assert_eq!(text, other, "the order of the files");

@@ -33,7 +33,8 @@ fn a_vip_beside_the_nodes_common_network_is_outside() {
 fn a_peer_belongs_to_the_node_that_does_not_list_it() {
     let file =
         |peer| instance("A", "eth0", &format!("unicast_peer {{\n {peer}\n }}"), "10.2.0.80/24");
-    let (one, two) = (file("10.2.0.11"), file("10.2.0.12"));
+    let one = file("10.2.0.11");
+    let two = file("10.2.0.12");
     let cluster = cluster_of(&[("a.conf", &one), ("b.conf", &two)]);
     assert_eq!(ports(&cluster, 0), ["Lan 10.2.0.12/24 via 10.2.0.1 Udp"]);
 }
@@ -63,7 +64,8 @@ fn heartbeats_media_use_udp_on_the_old_port() {
 #[test]
 fn ucast_gives_addresses_but_not_their_nodes() {
     let cf = |last| format!("node ash fir\nucast eth0 10.2.0.{last}\nucast bond1 10.2.1.{last}\n");
-    let (one, two) = (cf(11), cf(12));
+    let one = cf(11);
+    let two = cf(12);
     let files = [("a/ha.cf", &*one), ("b/ha.cf", &*two), ("haresources", "ash 10.2.0.80\n")];
     assert_eq!(
         ports(&cluster_of(&files), 1),

@@ -253,7 +253,8 @@ fn machines_of_the_operator_are_those_of_the_files() {
 
 #[test]
 fn the_crossover_stays_whichever_mac_addresses_are_given() {
-    let (ash, fir) = ("ash=10.2.0.11/24,52:54:00:00:01:01", "fir=10.2.0.12/24,52:54:00:00:02:01");
+    let ash = "ash=10.2.0.11/24,52:54:00:00:01:01";
+    let fir = "fir=10.2.0.12/24,52:54:00:00:02:01";
     let with_second = format!("{ash},52:54:00:00:01:02");
     for (media, machines, placeholders) in [
         ("eth0 eth1", &[ash][..], 3),

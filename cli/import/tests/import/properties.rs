@@ -88,7 +88,8 @@ fn said(files: &[Source]) -> Vec<String> {
 /// A file with its lines formatted in other ways, as `ways` selects for each line.
 fn typed(file: &Source, ways: &[u8]) -> Vec<u8> {
     let text = String::from_utf8_lossy(&file.bytes);
-    let (is_xml, is_crm) = (file.path.ends_with(".xml"), file.path == "crm.txt");
+    let is_xml = file.path.ends_with(".xml");
+    let is_crm = file.path == "crm.txt";
     let mut out = String::new();
     let mut joins = false;
     for (line, way) in text.lines().zip(ways.iter().cycle()) {

@@ -29,8 +29,8 @@ fn losses(files: Files<'_>) -> String {
 }
 
 fn fate(files: Files<'_>, from: &str, to: &str) -> String {
-    let (cluster, [from, to]) =
-        (cluster_of(files), [from, to].map(|end| end.parse().expect("an address")));
+    let cluster = cluster_of(files);
+    let [from, to] = [from, to].map(|end| end.parse().expect("an address"));
     follow(&cluster, &cluster.nodes[0], Packet { protocol: 6, from, to }, None)
         .expect("a route")
         .text
@@ -196,7 +196,8 @@ fn folders_import_one_way() {
 
 #[test]
 fn inside_hosts_get_out_however_little_the_rules_name() {
-    let (inside, outside) = (instance("ens4", "10.5.0.1", ""), instance("ens3", "10.4.0.9", ""));
+    let inside = instance("ens4", "10.5.0.1", "");
+    let outside = instance("ens3", "10.4.0.9", "");
     let synced = format!(
         "vrrp_sync_group both {{\n group {{\n on_ens4\n on_ens3\n }}\n}}\n{inside}{outside}"
     );

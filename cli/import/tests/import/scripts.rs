@@ -64,7 +64,8 @@ fn a_cib_names_scripts_too() {
 fn a_script_without_a_header_is_what_its_resource_wants() {
     let cib = r#"<cib><nodes><node uname="ash"/><node uname="fir"/></nodes><resources>
         <primitive id="one" class="lsb" type="shop"/><primitive id="two" class="heartbeat" type="shop"/></resources></cib>"#;
-    let (lsb, resource) = ("\nlsb = \"shop\"\n", "\nresource_d = \"shop\"\n");
+    let lsb = "\nlsb = \"shop\"\n";
+    let resource = "\nresource_d = \"shop\"\n";
     has(&words_of(&[("cib.xml", cib), ("shop", RESOURCE)]), &[lsb, resource]);
     let both = [("cib.xml", cib), ("init.d/shop", INIT), ("resource.d/shop", RESOURCE)];
     has(&words_of(&both), &[lsb, resource]);

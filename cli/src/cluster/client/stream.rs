@@ -44,8 +44,10 @@ impl Client {
         path: &str,
         body: Vec<u8>,
     ) -> Result<Stream, Failure> {
-        let (client, path) = (Client { streams: true, ..self.clone() }, path.to_owned());
-        let ((began, beginning), (sender, parts)) = (sync_channel(1), sync_channel(4));
+        let client = Client { streams: true, ..self.clone() };
+        let path = path.to_owned();
+        let (began, beginning) = sync_channel(1);
+        let (sender, parts) = sync_channel(4);
         std::thread::spawn(move || {
             let opened = client.answer(method, &path, &body).and_then(|(node, mut answer)| {
                 match answer.stream.take() {

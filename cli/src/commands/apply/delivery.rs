@@ -143,11 +143,14 @@ impl<'a> Delivery<'a> {
         patiently(|| node.client.post::<()>(api::FILES_OFFER, sealed))
             .map_err(|error| failed(node, error))?;
         let extent = |&Range { id, offset, length }: &Range| {
-            let (start, length) = (usize::try_from(offset).ok()?, usize::try_from(length).ok()?);
+            let start = usize::try_from(offset).ok()?;
+            let length = usize::try_from(length).ok()?;
             let bytes = contents.get(&id)?.get(start..)?.get(..length)?.to_vec();
             Some(Extent { id, offset, bytes })
         };
-        let (mut message, mut sent, mut previous) = (Message::Ask, 0, Vec::new());
+        let mut message = Message::Ask;
+        let mut sent = 0;
+        let mut previous = Vec::new();
         loop {
             let wanted = match self.exchange(node, &message)? {
                 Message::Want(wanted) if wanted.is_empty() => return Ok(sent),
@@ -168,8 +171,8 @@ impl<'a> Delivery<'a> {
 
     /// Gets the content that the node `to` lacks from any other node.
     fn fetch(&self, to: &Node, wanted: &[Range]) -> Result<Message, Error> {
-        let (key, request) =
-            (self.active_key.ok_or_else(|| unexpected(to))?, Message::Want(wanted.to_vec()));
+        let key = self.active_key.ok_or_else(|| unexpected(to))?;
+        let request = Message::Want(wanted.to_vec());
         let found = self.nodes.iter().find_map(|node| exchange(node, key, &request).ok());
         found.ok_or_else(|| {
             Error::refused("no node has kept the previous version, for lack of room")
@@ -201,7 +204,8 @@ impl<'a> Delivery<'a> {
             )
         };
         let has_new_root = self.deploys.contains_key(name) && service.has_check();
-        let (mut asked, mut running) = (BTreeSet::new(), Vec::new());
+        let mut asked = BTreeSet::new();
+        let mut running = Vec::new();
         loop {
             // The group may have moved.
             let statuses = self.nodes.iter().map(|node| {
@@ -288,7 +292,8 @@ impl<'a> Delivery<'a> {
         (checked, probed): (bool, bool),
         is_first: bool,
     ) -> Result<(), Error> {
-        let (name, is_restarted) = (&service.name, self.is_restarted(&service.name));
+        let name = &service.name;
+        let is_restarted = self.is_restarted(&service.name);
         let result = match (checked, probed) {
             (_, true) if is_restarted => "is healthy with the new version",
             (true, true) => "passed its check command, and is healthy with the new files",
@@ -349,7 +354,9 @@ fn exchange(node: &Node, key: &Key, message: &Message) -> Result<Message, Error>
 
 /// Shows the sum of the bytes that the uploads report, until all of them have ended.
 fn show_progress(reports: impl IntoIterator<Item = u64>) {
-    let (begun, mut progress, mut sent) = (Instant::now(), Progress::new(), 0);
+    let begun = Instant::now();
+    let mut progress = Progress::new();
+    let mut sent = 0;
     for bytes in reports {
         sent += bytes;
         let megabytes = (sent >> 20) / STEP * STEP;

@@ -47,7 +47,8 @@ fn try_on(asked: &Apply, node: &Node, sealed: &[u8], hash: &str) -> Result<(), E
         PEERING_TRIAL.as_secs()
     ));
     patiently(|| node.client.post::<FileRead>(api::FILE, sealed))?;
-    let (begun, mut has_begun) = (Instant::now(), false);
+    let begun = Instant::now();
+    let mut has_begun = false;
     let ended = wait::until(3 * PEERING_TRIAL, || {
         match node.client.status().map(|status| status.bgp_trial.filter(|trial| trial.file == hash))
         {

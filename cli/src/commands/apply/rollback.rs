@@ -38,7 +38,8 @@ pub(crate) fn run(
         return Err(Error::usage("rollback needs --yes when there is no terminal"));
     }
     let file = access.file().to_owned();
-    let (local, login) = (loaded(&file)?, access.login_or(None)?);
+    let local = loaded(&file)?;
+    let login = access.login_or(None)?;
     let nodes = nodes::find(&local, access.places(&local)?, &login)?;
     let asked = Apply { file, yes: *yes, without: without.clone(), ..Apply::default() };
     check_missing(&asked, &format!("rollback {service}"), false, &nodes)?;

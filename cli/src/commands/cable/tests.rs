@@ -118,7 +118,9 @@ fn node(lost: usize) -> (Trial, Duration) {
     let config = cluster.node("node1").unwrap().engine;
     let serial = config.paths.iter().position(|path| &*path.name == "serial");
     let mut engine = Engine::new(config, BootId(7), 1, Now::ZERO);
-    let (mut trial, mut now, mut sent) = (Trial::new(1, 115_200, TIME), Now::ZERO, 0);
+    let mut trial = Trial::new(1, 115_200, TIME);
+    let mut now = Now::ZERO;
+    let mut sent = 0;
     while !trial.is_over(now) {
         assert_eq!(trial.next_frame(now), None, "a node is not disturbed");
         engine.handle_timer(now);

@@ -161,7 +161,8 @@ impl Report {
         }
         if self.received.heard > 0 {
             let seconds = self.measured_ms as f64 / 1_000.0;
-            let (frames, speed) = (frames(self.received), self.bytes_per_second);
+            let frames = frames(self.received);
+            let speed = self.bytes_per_second;
             let _ = writeln!(
                 text,
                 "  received here:      {frames}, {speed} bytes/s for {seconds:.1} s"

@@ -25,7 +25,8 @@ pub(super) fn install(found: &Found<'_>, path: &Path, cluster_file: &Path) -> Re
     let image = Image::read(path)
         .map_err(|error| error.hint("--image FILE names the image; `kodo image` builds it"))?;
     if !loaded(cluster_file).map_err(Error::invalid_file)?.keys.contains(&image.key) {
-        let (path, file) = (path.display(), cluster_file.display());
+        let path = path.display();
+        let file = cluster_file.display();
         return Err(
             Error::refused(format!("{path} does not have a key of {file}")).hint("kodo image")
         );
@@ -57,10 +58,12 @@ pub(super) fn install(found: &Found<'_>, path: &Path, cluster_file: &Path) -> Re
 }
 
 fn send(found: &Found<'_>, plan: &Plan, file: &File, path: &Path) -> Result<(), Error> {
-    let (begun, mut progress) = (Instant::now(), Progress::new());
+    let begun = Instant::now();
+    let mut progress = Progress::new();
     let write = |at, bytes| found.session.order(&Request::Write(plan.ticket, at, bytes));
     let zeros = vec![0; PIECE];
-    let (mut at, mut sent) = (ALIGNMENT, 0);
+    let mut at = ALIGNMENT;
+    let mut sent = 0;
     while at < plan.length {
         let end = plan.length.min(at + PIECE as u64);
         let piece = read(file, path, at, end - at)?;

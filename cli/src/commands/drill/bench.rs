@@ -160,9 +160,11 @@ impl Bench<'_> {
             .filter(|_| self.cluster.split_brain == SplitBrain::Fence);
         let allowance =
             self.asked.start_time + bmcs.map(|bmc| bmc.timeout).max().unwrap_or_default();
-        let (mut outages, mut excess) = (Vec::new(), None);
+        let mut outages = Vec::new();
+        let mut excess = None;
         for client in &self.clients {
-            let (measured, promised) = (client.probe.outage(), promised(&client.promised));
+            let measured = client.probe.outage();
+            let promised = promised(&client.promised);
             let outage = Outage {
                 probe: client.name.clone(),
                 measured_ms: milliseconds(measured),
@@ -211,7 +213,8 @@ impl Bench<'_> {
 
     /// Moves every group that can move to `node`, as one step of the test. Clones stay.
     pub(super) fn gather(&mut self, node: &Node) -> Outcome {
-        let (cluster, mut movable) = (self.cluster, Vec::new());
+        let cluster = self.cluster;
+        let mut movable = Vec::new();
         for group in cluster.groups.iter().filter(|group| group.clones.is_none()) {
             movable.extend(self.can_move(&group.name, node)?.then_some(&group.name));
         }

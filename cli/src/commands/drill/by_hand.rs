@@ -103,7 +103,8 @@ fn first_other_node(nodes: &[Node], position: usize) -> &Node {
 /// Returns the steps, node by node. Power and cables that no step can test are listed in the report
 /// as untested.
 fn plan_steps<'a>(bench: &mut Bench<'a>) -> Vec<Step<'a>> {
-    let (nodes, cluster) = (bench.nodes, bench.cluster);
+    let nodes = bench.nodes;
+    let cluster = bench.cluster;
     let mut steps = Vec::new();
     for (position, node) in nodes.iter().enumerate() {
         match cluster.split_brain {

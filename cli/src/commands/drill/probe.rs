@@ -33,7 +33,8 @@ impl fmt::Display for Target {
 impl Target {
     /// The ways to reach a group, the best first.
     pub(super) fn of(cluster: &Cluster, group: &Group) -> Vec<Target> {
-        let (mut addresses, mut ports) = (Vec::new(), Vec::new());
+        let mut addresses = Vec::new();
+        let mut ports = Vec::new();
         let promoted = group.promotes.iter().flat_map(|clone| &cluster.groups[*clone].members);
         for member in group.members.iter().chain(promoted) {
             match *member {
@@ -97,11 +98,13 @@ fn lock(record: &Mutex<Record>) -> MutexGuard<'_, Record> {
 /// Tries the target once, and notes the result in `record`.
 fn attempt(target: Target, record: &Mutex<Record>) {
     let began = Instant::now();
-    let (result, mut record) = (target.attempt(), lock(record));
+    let result = target.attempt();
+    let mut record = lock(record);
     match result {
         Ok(()) => {
             record.longest_gap = record.longest_gap.max(record.answered_at.elapsed());
-            (record.answered_at, record.good_at) = (Instant::now(), record.good_at.max(began));
+            record.answered_at = Instant::now();
+            record.good_at = record.good_at.max(began);
         }
         Err(_) => record.failed_at = record.failed_at.max(Some(began)),
     }
@@ -137,7 +140,8 @@ impl Probe {
     /// Begins a new measurement.
     pub(super) fn reset(&self) {
         let mut record = lock(&self.0);
-        (record.failed_at, record.longest_gap) = (None, Duration::ZERO);
+        record.failed_at = None;
+        record.longest_gap = Duration::ZERO;
     }
 
     /// The longest time without an answer since the last `reset`. Zero if no attempt has failed.

@@ -76,7 +76,8 @@ fn crash(
     patience: Duration,
     late: &str,
 ) -> Outcome<Duration> {
-    let (before, began) = (status(node)?, Instant::now());
+    let before = status(node)?;
+    let began = Instant::now();
     order(node, &Order::Drill { kind })?;
     let is_back = || {
         (boot_id(&status(node)?) != boot_id(&before))
@@ -104,7 +105,8 @@ fn hang(bench: &mut Bench<'_>, node: &Node, reboot: Duration) -> Outcome<String>
     let watchdog = status(node)?
         .watchdog
         .ok_or_else(|| format!("{} has no watchdog\n  try: {WATCHDOG_ADVICE}", node.name))?;
-    let (name, timeout) = (&watchdog.name, span(watchdog.timeout_ms));
+    let name = &watchdog.name;
+    let timeout = span(watchdog.timeout_ms);
     let others = || {
         bench
             .nodes
@@ -119,8 +121,8 @@ fn hang(bench: &mut Bench<'_>, node: &Node, reboot: Duration) -> Outcome<String>
             .map(|event| event.time_ms)
             .max()
     };
-    let (fenced_before, patience) =
-        (fencings(), Duration::from_millis(watchdog.timeout_ms) + 2 * reboot + MARGIN);
+    let fenced_before = fencings();
+    let patience = Duration::from_millis(watchdog.timeout_ms) + 2 * reboot + MARGIN;
     let late = format!(
         "its watchdog ({name}, {timeout}) has not reset it. After a kernel panic it was back in {} s\n  try: {WATCHDOG_ADVICE}",
         reboot.as_secs()

@@ -119,8 +119,9 @@ pub(crate) fn run(asked: &Arguments, cluster_file: &Path) -> Result<(), Error> {
             printed(rule),
         ]
     });
-    let (protocol, from, to) =
-        (protocol_name(packet.protocol), endpoint(packet.from), endpoint(packet.to));
+    let protocol = protocol_name(packet.protocol);
+    let from = endpoint(packet.from);
+    let to = endpoint(packet.to);
     print(&format!(
         "{protocol} {from} -> {to} arrives at {} on {port}\n{}{text}\n",
         node.name,

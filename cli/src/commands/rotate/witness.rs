@@ -73,7 +73,8 @@ pub(super) fn hand_over(
     let path = secrets.directory.join("witness.key");
     let text = key_file(if keeps_old { keys } else { &keys[1..] }, None);
     replace(&path, &text, SECRET_MODE).map_err(Error::refused)?;
-    let (path, address) = (path.display(), witness.address);
+    let path = path.display();
+    let address = witness.address;
     say(&format!(
         "Copy {path} over this cluster's key file on {address}, and restart `kodo witness` there.\n"
     ));

@@ -232,7 +232,9 @@ impl Machine {
 
     /// Always `None`: the new phase decides next.
     fn enter(&mut self, now: Duration, phase: Phase) -> Option<Action> {
-        (self.phase, self.since, self.refusal) = (phase, now, None);
+        self.phase = phase;
+        self.since = now;
+        self.refusal = None;
         None
     }
 
@@ -319,10 +321,12 @@ impl Machine {
 
     /// Waits until a node that was told to reboot shows another boot id.
     fn await_reboot(&mut self, now: Duration, n: usize, report: Option<&Report>) -> Option<Action> {
-        let (name, waited) = (self.nodes[n].name.clone(), now - self.since);
+        let name = self.nodes[n].name.clone();
+        let waited = now - self.since;
         let what = match report {
             Some(report) if self.phase != Phase::Reboot(n, report.boot.clone()) => {
-                (self.nodes[n].switched, self.rebooted) = (true, true);
+                self.nodes[n].switched = true;
+                self.rebooted = true;
                 return self.enter(now, Phase::Choose);
             }
             Some(report) if report.leaving => "hands over its groups",
@@ -399,7 +403,8 @@ impl Machine {
         all: &[Option<Report>],
     ) -> Option<Action> {
         let node = &self.nodes[n];
-        let (name, lasted) = (&node.name, now - node.since);
+        let name = &node.name;
+        let lasted = now - node.since;
         let defect = report.and_then(|report| report.defect.as_ref());
         let defect = defect.map_or(String::new(), |defect| format!(": {defect}"));
         let (what, patience) = match node.condition {
@@ -465,7 +470,8 @@ impl Node {
             Some(_) => Condition::Healthy,
         };
         if condition != self.condition {
-            (self.condition, self.since) = (condition, now);
+            self.condition = condition;
+            self.since = now;
         }
         self.pending |= condition != Condition::Healthy;
         let Some(report) = report else {

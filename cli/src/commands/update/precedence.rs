@@ -230,7 +230,8 @@ fn service_listings(image: &Files) -> impl Iterator<Item = (&str, Listing)> {
 /// The content of a file in a service's listing. Its listed path is relative to a directory in the
 /// service's root, so this takes the first file in that root whose path ends with the listed one.
 fn service_file<'a>(image: &'a Files, service: &str, entry: &files::Entry) -> Option<&'a [u8]> {
-    let (root, end) = (format!("srv/{service}/"), format!("/{}", entry.path));
+    let root = format!("srv/{service}/");
+    let end = format!("/{}", entry.path);
     let (_, bytes) =
         image.iter().find(|(path, _)| path.starts_with(&root) && path.ends_with(&end))?;
     Some(bytes.as_slice())

@@ -82,10 +82,14 @@ impl World {
         let disk_at = up_at + self.rng.u64(0..15);
         let node = &mut self.nodes[n];
         node.new |= std::mem::take(&mut node.staged);
-        (node.up_at, node.disk_at, node.boots) = (up_at, disk_at, node.boots + 1);
-        (node.leaves_at, node.cancelled) = (None, false);
+        node.up_at = up_at;
+        node.disk_at = disk_at;
+        node.boots = node.boots + 1;
+        node.leaves_at = None;
+        node.cancelled = false;
         if node.new && self.quality == Quality::Panics {
-            (node.new, node.rolled_back) = (false, true);
+            node.new = false;
+            node.rolled_back = true;
         }
     }
 
@@ -100,11 +104,13 @@ impl World {
             } else if self.fault(500) {
                 self.nodes[n].barred_until = self.now + self.rng.u64(1..400);
             } else if node.leaves_at.is_some() && !self.others_serve(n) {
-                (self.nodes[n].leaves_at, self.nodes[n].cancelled) = (None, true);
+                self.nodes[n].leaves_at = None;
+                self.nodes[n].cancelled = true;
             } else if node.leaves_at.is_some_and(|at| self.now >= at) {
                 self.boot(n);
             } else if on_trial && self.now >= node.disk_at + 20 && self.is_broken(n) {
-                (self.nodes[n].new, self.nodes[n].rolled_back) = (false, true);
+                self.nodes[n].new = false;
+                self.nodes[n].rolled_back = true;
                 self.boot(n);
             } else if on_trial && self.now >= node.disk_at + 20 && self.serves(n) {
                 self.nodes[n].confirmed = true;
@@ -156,7 +162,8 @@ impl World {
         if self.now < self.nodes[n].up_at || self.fault(12) {
             return lost;
         }
-        let (guarded, others_serve) = (self.nodes[n].modern, self.others_serve(n));
+        let guarded = self.nodes[n].modern;
+        let others_serve = self.others_serve(n);
         let unproven = |node: &Node| node.new && !node.confirmed;
         let may_leave = others_serve && self.nodes[n].leaves_at.is_none();
         match request {
@@ -164,14 +171,21 @@ impl World {
                 return Outcome::Refused("a peer cannot serve".to_owned());
             }
             Request::Check | Request::Drain => {}
-            Request::Upload => (self.nodes[n].staged, self.nodes[n].rolled_back) = (true, false),
+            Request::Upload => {
+                self.nodes[n].staged = true;
+                self.nodes[n].rolled_back = false;
+            }
             Request::Clear if !guarded && !self.nodes[n].new => {
                 return Outcome::Refused("404".to_owned());
             }
-            Request::Clear => (self.nodes[n].staged, self.nodes[n].rolled_back) = (false, false),
+            Request::Clear => {
+                self.nodes[n].staged = false;
+                self.nodes[n].rolled_back = false;
+            }
             Request::Reboot => {
                 assert!(guarded, "an older node has no such route");
-                (self.nodes[n].leaves_at, self.nodes[n].cancelled) = (Some(self.now + 6), false);
+                self.nodes[n].leaves_at = Some(self.now + 6);
+                self.nodes[n].cancelled = false;
             }
             Request::Halt => {
                 assert!(others_serve, "a node was rebooted while another one could not serve");

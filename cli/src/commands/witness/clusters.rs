@@ -113,7 +113,8 @@ fn listed(file: &Path, entry: Entry) -> Result<KnownCluster, String> {
 }
 
 fn cluster_file(file: &Path, text: &str) -> Result<KnownCluster, String> {
-    let (here, accepted) = (secrets::beside(file), Cell::new(None));
+    let here = secrets::beside(file);
+    let accepted = Cell::new(None);
     let load = |secret: FileKind, path: &str| match secret {
         // Nodes have one key. The witness has two during a rotation.
         FileKind::Witness => {

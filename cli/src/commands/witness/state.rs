@@ -120,7 +120,8 @@ impl Writer {
     pub(super) fn poll(&mut self, now: Duration) -> Option<io::Result<Tables>> {
         let began_at = self.began_at?;
         if let Ok(result) = self.results.try_recv() {
-            (self.began_at, self.last) = (None, (now, result.is_err()));
+            self.began_at = None;
+            self.last = (now, result.is_err());
             return Some(result);
         }
         (now >= began_at + limits::STATE_OVERDUE).then(|| Err(ErrorKind::TimedOut.into()))

@@ -190,7 +190,8 @@ fn packages_keep_links_to_directories_and_layers_replace_them() {
         tree.symlink("lib", "usr/lib", "layout");
         tree
     };
-    let (mut package, mut layer) = (merged(), merged());
+    let mut package = merged();
+    let mut layer = merged();
     into(&mut package, Rules::Package, entries).expect("package");
     into(&mut layer, Rules::Layer, entries).expect("layer");
     assert!(package.get("usr/lib/x").is_some() && layer.get("lib/x").is_some());

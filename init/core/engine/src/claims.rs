@@ -158,9 +158,10 @@ mod tests {
                 for (tenure_a, tenure_b) in [(1, 1), (1, 2), (2, 1), (3, 2), (2, 3)] {
                     for over_a in overs(B) {
                         for over_b in overs(A) {
-                            let (a, b) =
-                                (claim(hold_a, tenure_a, over_a), claim(hold_b, tenure_b, over_b));
-                            let (for_a, for_b) = (judge(&a, A, &b, B), judge(&b, B, &a, A));
+                            let a = claim(hold_a, tenure_a, over_a);
+                            let b = claim(hold_b, tenure_b, over_b);
+                            let for_a = judge(&a, A, &b, B);
+                            let for_b = judge(&b, B, &a, A);
                             let keeps = |v| matches!(v, Verdict::Kept | Verdict::Peace);
                             if hold_a == Hold::Holding && hold_b == Hold::Holding {
                                 assert!(

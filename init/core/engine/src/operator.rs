@@ -226,7 +226,9 @@ impl Registers {
     /// Keeps the orders under another file. Orders about groups that it lacks are dropped.
     pub fn adopt(&mut self, config: &Config) {
         let Registers { groups, nodes, count, .. } = Registers::new(config);
-        (self.groups, self.nodes, self.count) = (groups, nodes, count);
+        self.groups = groups;
+        self.nodes = nodes;
+        self.count = count;
         let mut n = 0;
         while let Some(entry) = self.table.get(n) {
             if self.known(&entry.register) {

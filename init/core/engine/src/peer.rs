@@ -429,7 +429,8 @@ impl Peer {
         // The sender rounded its uptime down. Rounding up here is harmless, because a real restart
         // also spends time in firmware. Silence while this node's own loop stood still does not
         // count.
-        let (kept, silent) = (old.boot, old.silence(arrival.now));
+        let kept = old.boot;
+        let silent = old.silence(arrival.now);
         let uptime = arrival.uptime + Now::from_millis(1);
         if uptime <= silent {
             return Standpoint::Restarted { old: kept, silent };
@@ -463,7 +464,8 @@ impl Peer {
         if let Some(incarnation) =
             self.incarnation.as_mut().filter(|incarnation| incarnation.boot == boot)
         {
-            let (silent, late) = (incarnation.silence(now), incarnation.late);
+            let silent = incarnation.silence(now);
+            let late = incarnation.late;
             incarnation.believed = seq;
             incarnation.fresh_at = now;
             incarnation.fresh_on = path;

@@ -356,7 +356,8 @@ impl Scene<'_> {
     fn beside(&self, group: usize, placed: &[Placed]) -> NodeSet {
         let all = NodeSet::first(self.capacity.len());
         self.colocations.iter().fold(all, |open, pair| {
-            let (one, other) = (pair.group.index(), pair.with.index());
+            let one = pair.group.index();
+            let other = pair.with.index();
             match pair.affinity {
                 Affinity::Must if one == group && self.settled(other) => {
                     open.both(placed[other].nodes)
@@ -375,7 +376,8 @@ impl Scene<'_> {
     /// The colocation score of a node, from the groups placed before the search.
     fn company(&self, group: usize, node: NodeId, placed: &[Placed]) -> i64 {
         let worth = |pair: &Colocation| {
-            let (one, other) = (pair.group.index(), pair.with.index());
+            let one = pair.group.index();
+            let other = pair.with.index();
             let there = |of: usize| self.settled(of) && placed[of].nodes.contains(node);
             match pair.affinity {
                 Affinity::Score(score) if one == group && there(other) => Some(score),

@@ -178,7 +178,8 @@ fn twin<'a>(config: &'a Config, group: &Group) -> Option<(GroupId, &'a Group)> {
 fn is_same(old: &Config, was: &Group, new: &Config, is: &Group) -> bool {
     let nature = |group: &Group| (group.guarded, group.clones.is_some());
     let resource = |id: &ResourceId| {
-        let (was, is) = (&old.resources[id.index()], &new.resources[id.index()]);
+        let was = &old.resources[id.index()];
+        let is = &new.resources[id.index()];
         (&was.name, was.spec_hash) == (&is.name, is.spec_hash)
     };
     let lacks = |file: &Config, id: &ResourceId| {

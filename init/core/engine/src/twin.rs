@@ -154,7 +154,8 @@ mod tests {
 
     #[test]
     fn two_that_booted_together_do_not_both_stay() {
-        let [mut small, mut large] = [Twin::default(), Twin::default()];
+        let mut small = Twin::default();
+        let mut large = Twin::default();
         for now in (1000..3000).step_by(100) {
             small.confirm(ms(now), BootId(9), ms(now - 1), large.refused);
             large.confirm(ms(now), BootId(5), ms(now - 1), small.refused);
@@ -166,8 +167,10 @@ mod tests {
 
     #[test]
     fn two_that_both_gave_way_do_not_stay_so() {
-        let [mut small, mut large] = [Twin::default(), Twin::default()];
-        (small.refused, large.refused) = (true, true);
+        let mut small = Twin::default();
+        let mut large = Twin::default();
+        small.refused = true;
+        large.refused = true;
         for now in (1000..3000).step_by(100) {
             small.confirm(ms(now), BootId(9), ms(now + 1), large.refused);
             large.confirm(ms(now), BootId(5), ms(now + 1), small.refused);

@@ -158,7 +158,8 @@ impl Node {
     /// Returns the pending halt or reboot, once the node has left the cluster and the delay after
     /// that has passed.
     pub(crate) fn poll_halt(&mut self) -> Option<Halt> {
-        let (now, has_left) = (self.now, self.engine.role() == MemberState::Left);
+        let now = self.now;
+        let has_left = self.engine.role() == MemberState::Left;
         let due = self
             .halt
             .take_if(|pending| has_left && *pending.at.get_or_insert(now + pending.delay) <= now);
@@ -167,7 +168,8 @@ impl Node {
 
     /// Completes or cancels the handover when its time has come.
     pub(crate) fn check_departure(&mut self) {
-        let (now, engine) = (self.now, &self.engine);
+        let now = self.now;
+        let engine = &self.engine;
         let Some(departure) = self.departure.as_mut().filter(|departure| departure.check_at <= now)
         else {
             return;
@@ -200,7 +202,8 @@ impl Node {
         };
         let text = format_args!("reboot cancelled: {}", Explained(&self.config.engine, hindrance));
         self.log.write(now, Class::WARN, text);
-        (self.departure, self.cancelled) = (None, Some(hindrance));
+        self.departure = None;
+        self.cancelled = Some(hindrance);
         self.engine.handle_handover(now, false);
     }
 
@@ -230,7 +233,8 @@ impl Node {
     fn depart(&mut self, halt: Halt) {
         let has_peers = self.engine.view().is_some_and(|view| view.members.len() > 1);
         let delay = if has_peers { self.config.proxy_notice.min(LINGER) } else { Now::ZERO };
-        (self.departure, self.halt) = (None, Some(PendingHalt { halt, delay, at: None }));
+        self.departure = None;
+        self.halt = Some(PendingHalt { halt, delay, at: None });
         // The engine never refuses this command, which only stops things.
         let _ = self.engine.handle_command(self.now, Command::Leave);
     }

@@ -75,7 +75,8 @@ impl Attempts {
     }
 
     pub(crate) fn handle_ready(&mut self) {
-        (self.was_ready, self.failed) = (true, None);
+        self.was_ready = true;
+        self.failed = None;
     }
 
     pub(crate) fn handle_failure(&mut self, why: FailedWhy) -> Failure {

@@ -136,7 +136,8 @@ mod tests {
     #[test]
     fn pages_join_without_loss() {
         let log = log(40);
-        let (mut from, mut count) = (0, 0);
+        let mut from = 0;
+        let mut count = 0;
         loop {
             let (lines, next) = log.page(from);
             if lines.is_empty() {

@@ -427,7 +427,8 @@ impl Node {
             Effect::ResetSelf(fatal) => return Some(Output::Reset(fatal)),
             Effect::Adopted(hash) => return self.adopt(hash),
             Effect::Log(event) => {
-                let (config, why) = (&self.config.engine, &self.illness);
+                let config = &self.config.engine;
+                let why = &self.illness;
                 let ill = matches!(event, Event::Health { health } if health != Health::Green);
                 let class = self.classify(&event);
                 self.log.write_with(self.now, class, |out| {

@@ -94,7 +94,8 @@ impl Node {
             return;
         };
         let n = usize::from(index.0);
-        let (was_open, opens) = (self.gates[n].until > self.now, until > self.now);
+        let was_open = self.gates[n].until > self.now;
+        let opens = until > self.now;
         self.gates[n].until = until;
         if was_open == opens {
             return;

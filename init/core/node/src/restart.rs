@@ -221,7 +221,8 @@ impl Node {
     /// Does the work of the restart's current phase, and returns the phase to continue in, which
     /// may be the same. Returns `None` once the restart is over.
     fn next_phase(&mut self, restart: &mut Restart, group: GroupId) -> Option<Phase> {
-        let (now, promoter) = (self.now, self.promoter(group));
+        let now = self.now;
+        let promoter = self.promoter(group);
         let role_here = promoter
             .map(|(_, id)| id)
             .filter(|id| self.engine.group(*id).state != RunState::Stopped);

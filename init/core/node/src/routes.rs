@@ -125,10 +125,14 @@ impl Node {
         let routing = &mut self.routing;
         match news {
             Speaker::Started => routing.is_idle = true,
-            Speaker::Done => (routing.is_idle, routing.overdue_at) = (true, None),
+            Speaker::Done => {
+                routing.is_idle = true;
+                routing.overdue_at = None;
+            }
             Speaker::Heard(is_heard) => routing.is_heard = is_heard,
             Speaker::Ended => {
-                (routing.given, routing.is_idle) = (None, false);
+                routing.given = None;
+                routing.is_idle = false;
                 routing.overdue_at.get_or_insert(self.now + ADOPTION);
             }
         }
@@ -164,7 +168,8 @@ impl Node {
             return None;
         }
         self.routing.overdue_at.get_or_insert(self.now + OVERDUE);
-        (self.routing.given, self.routing.is_idle) = (Some(routes), false);
+        self.routing.given = Some(routes);
+        self.routing.is_idle = false;
         Some(Output::Routes)
     }
 }

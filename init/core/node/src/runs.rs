@@ -51,7 +51,8 @@ impl Node {
         let count = &mut self.runs[usize::from(service.0)];
         *count = count.saturating_add_signed(if begins { 1 } else { -1 });
         for group in &self.config.engine.groups {
-            let (mut is_attended, mut is_concerned) = (false, false);
+            let mut is_attended = false;
+            let mut is_concerned = false;
             for member in &group.members {
                 let Target::Service(other) = self.config.resources[member.index()] else {
                     continue;

@@ -314,7 +314,8 @@ impl Node {
 
     /// Takes the result of a health check as evidence.
     pub(crate) fn judge_check(&mut self, service: ServiceId, result: Result<(), ProbeError>) {
-        let (index, caveat) = (ServiceIndex(service.0), mem::take(&mut self.trial.caveat));
+        let index = ServiceIndex(service.0);
+        let caveat = mem::take(&mut self.trial.caveat);
         if self.supervisor.state(index) != State::Running {
             return;
         }
@@ -496,7 +497,8 @@ impl Node {
         let Some(group) = self.group_with(service).filter(is_valid).filter(is_free) else {
             return self.fail_services(Fault::Interrupted);
         };
-        let (mut tried, mut outdated) = (ServiceSet::default(), ServiceSet::default());
+        let mut tried = ServiceSet::default();
+        let mut outdated = ServiceSet::default();
         let own = (service, run == Run::Version { restarts: true });
         for (id, restarts) in versions.iter().map(|(id, _, restarts)| (*id, *restarts)).chain([own])
         {
@@ -511,8 +513,8 @@ impl Node {
             tried.extend(self.restart_for_trial(group, outdated).iter());
         }
         let is_checked = |service: &ServiceIndex| self.supervisor.config(*service).probe.is_some();
-        (self.trial.watched, self.trial.unproven) =
-            (tried, tried.iter().filter(is_checked).collect());
+        self.trial.watched = tried;
+        self.trial.unproven = tried.iter().filter(is_checked).collect();
         match outdated.is_empty() {
             true => self.watch(subject),
             // The services' own timeouts limit it.

@@ -110,7 +110,8 @@ impl Config {
         arranged: &mut Config,
         slots: &[usize],
     ) -> Option<Vips> {
-        let (old, new) = (&running.netstack.vips, &self.netstack.vips);
+        let old = &running.netstack.vips;
+        let new = &self.netstack.vips;
         let mut vips = Vips::default();
         for (slot, target) in arranged.resources.iter().enumerate() {
             let Target::Vip(index) = *target else { continue };
@@ -216,7 +217,8 @@ impl Config {
 
     /// Whether every resource has its VIP, service, role or volume, and every group member exists.
     fn is_whole(&self) -> bool {
-        let (engine, targets) = (&self.engine, &self.resources);
+        let engine = &self.engine;
+        let targets = &self.resources;
         let fits = |(resource, target): (&Resource, &Target)| match *target {
             Target::Vip(index) => {
                 let vip = self.netstack.vips.get(index);
@@ -253,7 +255,8 @@ impl Config {
 
     /// Whether this node can change from `running` to this file. The engine checks its own part.
     fn suits(&self, running: &Config) -> Result<(), Unfit> {
-        let (new, old) = (&self.netstack, &running.netstack);
+        let new = &self.netstack;
+        let old = &running.netstack;
         let wires = (&new.ports, new.lines, &new.targets, &new.witness);
         let same = wires == (&old.ports, old.lines, &old.targets, &old.witness)
             && (&new.peers, new.udp_port) == (&old.peers, old.udp_port)

@@ -161,7 +161,8 @@ impl Node {
         if self.abandoned == 0 {
             return None;
         }
-        let (mut waiting, mut gone) = (0, 0);
+        let mut waiting = 0;
+        let mut gone = 0;
         for (vip, _) in
             self.config.netstack.vips.iter().filter(|(vip, _)| self.abandoned & 1 << vip.0 != 0)
         {

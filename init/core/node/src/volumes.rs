@@ -96,8 +96,8 @@ impl Node {
             let (copy, facts) = self.copies[usize::from(id.0)];
             let name = engine.resources[resource.index()].name.clone();
             let mounted = self.volumes[usize::from(id.0)] == Volume::Up;
-            let (risk, keeping) =
-                (self.engine.replica_risk(resource), self.engine.keeping(resource));
+            let risk = self.engine.replica_risk(resource);
+            let keeping = self.engine.keeping(resource);
             Some(VolumeStatus { name, peer, copy, mounted, facts, risk, keeping })
         };
         self.targets().filter_map(here).collect()

@@ -59,7 +59,8 @@ impl Node {
     fn run(&mut self, seconds: u64, behaviour: Behaviour) -> Vec<(u64, Event)> {
         let mut events = Vec::new();
         for second in 0..seconds {
-            let (now, supervisor) = (self.now, &mut self.supervisor);
+            let now = self.now;
+            let supervisor = &mut self.supervisor;
             supervisor.handle_timer(now);
             while let Some(action) = supervisor.poll_action() {
                 match (action, behaviour) {
@@ -108,8 +109,8 @@ fn hung_service_is_killed_after_fall_timeouts() {
 #[test]
 fn busy_service_that_then_fails_is_killed_as_soon() {
     // A refusal needs no timeout.
-    let (stopped, refuses) =
-        (Behaviour::Silent(Some(Finding::Stopped)), Behaviour::Answers(Probed::Bad));
+    let stopped = Behaviour::Silent(Some(Finding::Stopped));
+    let refuses = Behaviour::Answers(Probed::Bad);
     for (behaviour, second) in [(stopped, 1), (refuses, 0)] {
         let mut node = Node::running();
         node.run(30, Behaviour::Silent(Some(FULL)));

@@ -162,7 +162,8 @@ impl World {
                 }
                 Event::Demoted(_) => {
                     assert!(!self.promoted && self.role == Some(false), "{event:?}");
-                    (self.role, self.demoted_by) = (None, None);
+                    self.role = None;
+                    self.demoted_by = None;
                 }
                 Event::PromoteFailed(_) => {
                     assert!(!self.promoted && self.role == Some(true), "{event:?}");
@@ -222,7 +223,8 @@ impl World {
                 self.supervisor.stop(self.now, WEB);
             }
             Op::Promote => {
-                (self.role, self.demoted_by) = (Some(true), None);
+                self.role = Some(true);
+                self.demoted_by = None;
                 self.supervisor.promote(self.now, WEB, 0);
             }
             Op::Reload => {

@@ -94,7 +94,8 @@ pub fn judge(status: &mut Status, faults: &[Fault]) {
     concerns.extend(faults.iter().map(|fault| fault.problem(own)));
     for node in &status.nodes {
         if let Some(theirs) = node.release.as_ref().filter(|theirs| **theirs != status.release) {
-            let (name, ours) = (&node.name, &status.release);
+            let name = &node.name;
+            let ours = &status.release;
             notes.push(format!("{name} runs kodo {theirs}, and {own} runs {ours}"));
         }
     }

@@ -172,7 +172,8 @@ fn container_beside_a_volume_has_time_to_recover_and_keeps_its_hash() {
             &EXAMPLE.replace("recipe = \"mariadb-volume\"", &format!("oci = 'a.tar'\n{settings}")),
         )
     };
-    let (default, released) = (with(""), with("start_timeout = '10s'\nstop_timeout = '2s'"));
+    let default = with("");
+    let released = with("start_timeout = '10s'\nstop_timeout = '2s'");
     let database = &default.services[0];
     assert_eq!((database.start_timeout.as_secs(), database.stop_timeout.as_secs()), (180, 20));
     assert_eq!(default.file_hash(), released.file_hash());

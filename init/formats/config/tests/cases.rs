@@ -24,7 +24,8 @@ struct Case<'a> {
 
 /// Reads the cases of a topic, and the text above them.
 fn read(text: &str) -> (String, Vec<Case<'_>>) {
-    let (mut head, mut cases) = (String::new(), Vec::<Case<'_>>::new());
+    let mut head = String::new();
+    let mut cases = Vec::<Case<'_>>::new();
     let mut answers = false;
     for line in text.lines() {
         if let Some((name, base)) =
@@ -54,7 +55,8 @@ impl Case<'_> {
                 let of = hunk.iter().filter(move |line| line.starts_with([' ', sign]));
                 of.map(|line| &line[1..]).collect::<Vec<_>>()
             };
-            let (old, new) = (side('-'), side('+'));
+            let old = side('-');
+            let new = side('+');
             let found = match old[..] {
                 [] => lines.len(),
                 _ => {
@@ -90,7 +92,8 @@ fn said(name: &str, text: &str) -> String {
 #[test]
 fn every_mistake_is_told() {
     let home = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/cases");
-    let (mut count, mut wrong) = (0, Vec::new());
+    let mut count = 0;
+    let mut wrong = Vec::new();
     for entry in fs::read_dir(&home).unwrap() {
         let path = entry.unwrap().path();
         if path.extension().is_none_or(|extension| extension != "case") {
@@ -107,7 +110,8 @@ fn every_mistake_is_told() {
             }
             let between = if n == 0 { "" } else { "\n" };
             let edits = case.edits.join("\n");
-            let (name, base) = (case.name, case.base);
+            let name = case.name;
+            let base = case.base;
             write!(blessed, "{between}== {name} on {base}\n{edits}\n=>\n{said}\n").unwrap();
         }
         count += cases.len();

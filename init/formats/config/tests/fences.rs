@@ -59,7 +59,8 @@ fn nodes_agree_on_passwords_wherever_they_are_written() {
 #[test]
 fn running_nodes_take_new_controllers_and_passwords() {
     let bare = Cluster::parse("cluster.toml", PAIR, &load).unwrap();
-    let (old, new) = (cluster("password = \"geheim\""), cluster("password = \"anders\""));
+    let old = cluster("password = \"geheim\"");
+    let new = cluster("password = \"anders\"");
     let told = |old: &Cluster, new: &Cluster| {
         let changes = new.changes(old);
         assert_eq!(new.unfit(old, &changes), Ok(()));

@@ -173,7 +173,8 @@ fn a_serial_line_joins_the_two_nodes_that_it_names() {
     assert_eq!(ends(0), [0b111, 0b111, 0b011, 0b101, 0b110]);
     assert_eq!(ends(2), ends(0));
     let wires = |node: &str| cluster.node(node).unwrap().paths.to_vec();
-    let (port, line) = (|n| Some(Wire::Port(Port(n))), |n| Some(Wire::Line(Line(n))));
+    let port = |n| Some(Wire::Port(Port(n)));
+    let line = |n| Some(Wire::Line(Line(n)));
     assert_eq!(wires("node1"), [port(1), port(0), line(1), line(0), None]);
     assert_eq!(wires("node2"), [port(1), port(0), line(0), None, line(1)]);
     assert_eq!(wires("node3"), [port(1), port(0), None, line(1), line(0)]);

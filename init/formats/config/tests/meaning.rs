@@ -152,7 +152,8 @@ fn a_node_gets_its_own_ends() {
     let second = "[[node.nic]]\nrole = \"crossover\"              # a cable to the other node; needs no address\nmac = \"52:54:00:00:01:02\"\n";
     let reordered = reordered.replacen(second, "", 1);
     let cluster = parse(&reordered).unwrap();
-    let (one, two) = (cluster.node("node1").unwrap(), cluster.node("node2").unwrap());
+    let one = cluster.node("node1").unwrap();
+    let two = cluster.node("node2").unwrap();
     let wires = |ports: [u8; 2]| {
         [
             Some(Wire::Port(Port(ports[0]))),
@@ -193,7 +194,8 @@ fn a_role_is_a_resource_of_the_group_that_promotes() {
     let cluster = parse(&fs::read_to_string(path).unwrap()).unwrap();
     let node = cluster.node("node1").unwrap();
     let engine = &node.engine;
-    let (db, primary) = (GroupId(0), GroupId(1));
+    let db = GroupId(0);
+    let primary = GroupId(1);
     assert_eq!(engine.promoted(primary), Some((db, ResourceId(0))));
     assert_eq!(engine.promoted(db), None);
     assert_eq!(
@@ -234,7 +236,8 @@ fn the_parts_accept_what_was_accepted() {
 #[test]
 fn the_parts_bounds_outlast_each_other() {
     let config = parse(&example()).unwrap().node("node1").unwrap();
-    let (service, vip) = (&config.engine.resources[0], &config.engine.resources[1]);
+    let service = &config.engine.resources[0];
+    let vip = &config.engine.resources[1];
     assert!(service.stop_timeout > config.supervisor.services[0].stop_bound());
     assert!(service.start_timeout > config.supervisor.services[0].start_bound());
     assert!(vip.stop_timeout > config.act_timeout);

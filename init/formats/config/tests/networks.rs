@@ -219,8 +219,11 @@ fn sixty_four_groups_need_network_paths() {
 
 #[test]
 fn only_an_address_that_changes_its_vip_restarts_a_group() {
-    let (a, b, c) = (VIP, "\"10.1.0.81/16\"", "\"10.1.0.82/16\"");
-    let (both, others) = (format!("[{a}, {b}]"), format!("[{b}, {c}]"));
+    let a = VIP;
+    let b = "\"10.1.0.81/16\"";
+    let c = "\"10.1.0.82/16\"";
+    let both = format!("[{a}, {b}]");
+    let others = format!("[{b}, {c}]");
     let restarts = |old: &[&str], new: &[&str]| {
         let [old, new] = [old, new].map(|vips| accepted(&file(&[LAN], vips)));
         let stops = !new.parting(&old).unwrap().is_empty();

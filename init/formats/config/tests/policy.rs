@@ -342,7 +342,8 @@ fn what_runs_everywhere_is_a_clone_and_its_group_goes_where_that_is_well() {
         let found = engine.groups.iter().position(|group| group.name == name);
         found.map(GroupId::from_index).unwrap()
     };
-    let (www, app) = (named("www"), named("app"));
+    let www = named("www");
+    let app = named("app");
     let members = |group: GroupId| {
         let members = engine.groups[group.index()].members.iter();
         let names = members.map(|member| engine.resources[member.index()].name.as_str());

@@ -63,7 +63,8 @@ fn with(old: &str, new: &str) -> String {
 fn a_bundle_is_opened_by_the_key_that_sealed_it_and_means_what_was_sealed() {
     let (bundle, read) = Cluster::gather("new.toml", &keyed("new+old"), &load).unwrap();
     assert!(!format!("{bundle:?}").contains("key"));
-    let (signs, accepted) = (read.keys[0].clone(), read.keys[1].clone());
+    let signs = read.keys[0].clone();
+    let accepted = read.keys[1].clone();
     let sealed = bundle.clone().seal(&signs, &[1, 2], NONCE).unwrap();
     let text = String::from_utf8_lossy(&sealed).into_owned();
     assert!(!text.contains("cluster") && !text.contains(NEW) && !text.contains(OLD));

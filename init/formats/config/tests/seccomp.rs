@@ -20,7 +20,8 @@ fn run(program: &[u8], arch: u32, number: u32, arguments: [u64; 6]) -> u32 {
     let (data, _) = data.as_chunks::<4>();
     let (program, rest) = program.as_chunks::<8>();
     assert!(rest.is_empty() && program.len() <= 4096);
-    let (mut at, mut loaded) = (0, 0);
+    let mut at = 0;
+    let mut loaded = 0;
     loop {
         let [a, b, yes, no, value @ ..] = program[at];
         let value = u32::from_le_bytes(value);
@@ -151,12 +152,14 @@ fn a_rule_without_conditions_comes_first() {
         );
         [7, 8].map(|argument| asked(&profile, "open", [0, argument, 0]))
     };
-    let (some, all) = (rule("LOG", when), rule("ALLOW", ""));
+    let some = rule("LOG", when);
+    let all = rule("ALLOW", "");
     assert_eq!(answers(std::slice::from_ref(&some)), [0x7ffc_0000, EPERM]);
     assert_eq!(answers(&[some.clone(), all.clone()]), [ALLOW; 2]);
     assert_eq!(answers(&[all, some.clone()]), [ALLOW; 2]);
     // A rule with the answer of the default has no effect.
-    let (plain, first) = (rule("ERRNO", ""), rule("TRAP", when));
+    let plain = rule("ERRNO", "");
+    let first = rule("TRAP", when);
     assert_eq!(answers(&[plain, some.clone()]), [0x7ffc_0000, EPERM]);
     assert_eq!(answers(&[first, some]), [0x0003_0000, EPERM]);
 }

@@ -25,7 +25,8 @@ impl Cipher {
 
     /// Encrypts the bytes from `start` on, and appends the tag. A nonce must be used only once.
     pub fn seal(&self, nonce: [u8; NONCE], associated: &[u8], bytes: &mut Vec<u8>, start: usize) {
-        let (nonce, associated) = (Nonce::assume_unique_for_key(nonce), Aad::from(associated));
+        let nonce = Nonce::assume_unique_for_key(nonce);
+        let associated = Aad::from(associated);
         let tag = self.0.seal_in_place_separate_tag(nonce, associated, &mut bytes[start..]);
         bytes.extend(tag.unwrap_or_else(|_| unreachable!("the cipher takes 256 GB")).as_ref());
     }
@@ -33,7 +34,8 @@ impl Cipher {
     /// Decrypts bytes that end with their tag, and returns the length of the result at their front.
     /// After a failure they are unchanged, so that another key can be tried.
     pub fn open(&self, nonce: [u8; NONCE], associated: &[u8], bytes: &mut [u8]) -> Option<usize> {
-        let (nonce, mut copy) = (Nonce::assume_unique_for_key(nonce), bytes.to_vec());
+        let nonce = Nonce::assume_unique_for_key(nonce);
+        let mut copy = bytes.to_vec();
         let plain = self.0.open_in_place(nonce, Aad::from(associated), &mut copy).ok()?;
         bytes[..plain.len()].copy_from_slice(plain);
         Some(plain.len())

@@ -124,7 +124,8 @@ impl Update {
 #[must_use]
 pub fn peer_key(keys: &[Key]) -> Key {
     let [one, other] = keys else { return keys[0].clone() };
-    let (low, high) = (one.0.min(other.0), one.0.max(other.0));
+    let low = one.0.min(other.0);
+    let high = one.0.max(other.0);
     Key(derive(&Key(low), &[b"kodo both keys", &high[..]].concat()))
 }
 

@@ -227,7 +227,8 @@ mod tests {
             plain: true,
             ..Uploads::default()
         };
-        let (part, signers) = (made(), node(&[Key([8; 32]), KEY]));
+        let part = made();
+        let signers = node(&[Key([8; 32]), KEY]);
         let sealed = seal(&part, 0, &signer(&KEY), [3; NONCE]);
         assert!(!sealed.windows(16).any(|bytes| bytes == [1; 16] || bytes == IMAGE.as_bytes()));
         assert_eq!(open(&mut sealed.clone(), 0, &signers).unwrap(), part);

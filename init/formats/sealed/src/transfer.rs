@@ -103,13 +103,15 @@ pub fn pieces(ranges: impl IntoIterator<Item = Range>) -> impl Iterator<Item = V
     let mut ranges = ranges.into_iter();
     let mut rest = None;
     core::iter::from_fn(move || {
-        let (mut piece, mut room) = (Vec::new(), PIECE);
+        let mut piece = Vec::new();
+        let mut room = PIECE;
         while room > 0 && piece.len() < RANGES {
             let Some(range) = rest.take().or_else(|| ranges.next()) else { break };
             let length = range.length.min(room);
             piece.push(Range { length, ..range });
             room -= length;
-            let (offset, length) = (range.offset + length, range.length - length);
+            let offset = range.offset + length;
+            let length = range.length - length;
             rest = (length > 0).then_some(Range { offset, length, ..range });
         }
         (!piece.is_empty()).then_some(piece)

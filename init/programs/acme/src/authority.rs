@@ -183,7 +183,8 @@ impl Client {
         pem: &str,
     ) -> Result<(Range<i64>, Duration)> {
         // The request is not signed, so any key will do.
-        let (key, directory) = (Key::generate_pkcs8()?.1, setup.authority.directory.clone());
+        let key = Key::generate_pkcs8()?.1;
+        let directory = setup.authority.directory.clone();
         let nobody = self.builder().from_parts(String::new(), key, directory).await?;
         let (info, pause) =
             nobody.renewal_info(&identifier(pem).ok_or("it has no identifier")?).await?;

@@ -20,7 +20,9 @@ const REPORT: Duration = Duration::from_secs(60);
 /// channel fails. Nothing is sent before the helper's first message, which has the state of the
 /// previous ACME process.
 pub(crate) async fn talk(node: Arc<Node>, helper: Channel) -> Result<()> {
-    let (mut buffer, mut changes, mut sent) = (vec![0; DATAGRAM], node.known.subscribe(), None);
+    let mut buffer = vec![0; DATAGRAM];
+    let mut changes = node.known.subscribe();
+    let mut sent = None;
     loop {
         tokio::select! {
             received = helper.recv(&mut buffer) => {
@@ -77,8 +79,10 @@ fn wish(node: &Node, known: &Known) -> Wish {
 
 /// The status of one proxy's certificate, as the API shows it.
 fn report(node: &Node, known: &Known, wanted: &Wanted) -> AcmeCertificate {
-    let (record, subject) = (known.state.record(&wanted.proxy), node.subject(wanted));
-    let (issued, is_due) = (record.issued.as_ref(), node.due_at(known, wanted) <= now());
+    let record = known.state.record(&wanted.proxy);
+    let subject = node.subject(wanted);
+    let issued = record.issued.as_ref();
+    let is_due = node.due_at(known, wanted) <= now();
     let pem =
         issued.and_then(|issued| parse_x509_pem(issued.pem.as_bytes()).ok()).map(|(_, pem)| pem);
     let certificate = pem.as_ref().and_then(|pem| pem.parse_x509().ok());

@@ -205,7 +205,8 @@ fn run() -> Result<()> {
     let (setup, helper) = pid1.expect::<Setup>()?;
     let node = Arc::new(Node { setup, known: watch::Sender::default() });
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-        let (mut tasks, pid1) = (JoinSet::new(), Channel::new(pid1.into_fd())?);
+        let mut tasks = JoinSet::new();
+        let pid1 = Channel::new(pid1.into_fd())?;
         // PID 1 sends only pings.
         tasks.spawn(async move { Ok(pid1.recv(&mut [0; 8]).await.map(drop)?) });
         tasks.spawn(helper::talk(

@@ -144,8 +144,8 @@ impl Record {
     pub(crate) fn fail(&mut self, subject: Subject, why: &str, earliest: i64) {
         let attempt = self.advance_attempt(subject);
         let kept = Some(attempt.next_at).filter(|at| *at <= earliest + WEEK);
-        (attempt.next_at, attempt.failures) =
-            (earliest.max(kept.unwrap_or(0)), attempt.failures + 1);
+        attempt.next_at = earliest.max(kept.unwrap_or(0));
+        attempt.failures = attempt.failures + 1;
         attempt.error =
             Some(why.chars().filter(|letter| matches!(letter, ' '..='~')).take(300).collect());
     }
@@ -192,7 +192,8 @@ impl State {
 
     /// Stores a new account key, and counts it so that it wins a merge.
     pub(crate) fn replace_account(&mut self, key: Vec<u8>) {
-        (self.account, self.origins.accounts) = (key, self.origins.accounts + 1);
+        self.account = key;
+        self.origins.accounts = self.origins.accounts + 1;
     }
 
     /// Copies the newest valid certificate for `subject` to `proxy`, if another proxy's record has
@@ -283,7 +284,8 @@ mod tests {
 
     /// The times of the orders within so many days, if each ends in this way.
     fn orders(days: i64, end: impl Fn(&mut Record, i64)) -> Vec<i64> {
-        let (mut record, mut times) = (Record::default(), Vec::new());
+        let mut record = Record::default();
+        let mut times = Vec::new();
         for now in (0..days * DAY).step_by(60) {
             let is_due = record.issued_for(SHOP).is_none_or(|issued| issued.due_at() < now);
             if is_due && record.waits_until(now, SHOP).is_none() {
@@ -338,7 +340,8 @@ mod tests {
 
     #[test]
     fn an_old_copy_changes_nothing_and_a_rotated_key_opens_it() {
-        let (mut record, keys) = (Record::default(), [Key([1; 32]), Key([2; 32])]);
+        let mut record = Record::default();
+        let keys = [Key([1; 32]), Key([2; 32])];
         let [mut old, new] = [90, 6].map(|days| {
             record.succeed(0, SHOP, (0, days * DAY), "secret".into());
             State {
@@ -347,7 +350,8 @@ mod tests {
                 ..State::default()
             }
         });
-        let (sealed, mut merged) = (old.seal(&keys[1]), new.clone());
+        let sealed = old.seal(&keys[1]);
+        let mut merged = new.clone();
         assert!(
             State::open(&keys[..1], &sealed).is_none()
                 && !sealed.windows(6).any(|window| window == b"secret")
@@ -371,7 +375,8 @@ mod tests {
 
     #[test]
     fn later_certificate_wins_over_a_higher_counter() {
-        let (mut old, mut new) = (with("shop", 0, &[]), with("shop", DAY, &[]));
+        let mut old = with("shop", 0, &[]);
+        let mut new = with("shop", DAY, &[]);
         old.records
             .values_mut()
             .flat_map(|record| &mut record.issued)
@@ -394,7 +399,8 @@ mod tests {
     #[test]
     fn rotation_retires_the_secrets_when_the_old_key_is_gone() {
         let keys = |bytes: &[u8]| Vec::from_iter(bytes.iter().map(|byte| Key([*byte; 32])));
-        let (mut state, new) = (with("shop", 0, &keys(&[1])), keys(&[2]));
+        let mut state = with("shop", 0, &keys(&[1]));
+        let new = keys(&[2]);
         let is_due = |bytes: &[u8]| state.due_at("shop", SHOP, &keys(bytes)) < 0;
         assert_eq!([&[1][..], &[1, 2], &[2, 1], &[2]].map(is_due), [false, false, false, true]);
         assert!(state.origins.is_retired(&state.account, &new));
@@ -408,7 +414,8 @@ mod tests {
     /// The format of release 0.3.0 ends after the records.
     #[test]
     fn earlier_release_shares_the_format() {
-        let (keys, state) = ([Key([1; 32])], with("shop", 0, &[]));
+        let keys = [Key([1; 32])];
+        let state = with("shop", 0, &[]);
         let plain = postcard::to_allocvec(&(&state.account, &state.records)).unwrap();
         assert!(state.encoded().starts_with(&plain));
         let mut sealed = [FORMAT, &[0; NONCE], &plain].concat();

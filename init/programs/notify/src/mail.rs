@@ -63,7 +63,9 @@ fn transfer(
     settled: &[String],
     timeout: Duration,
 ) -> Result<Vec<(String, smtp::Error)>, smtp::Error> {
-    let (envelope, mut refused, mut has_recipient) = (message.envelope(), Vec::new(), false);
+    let envelope = message.envelope();
+    let mut refused = Vec::new();
+    let mut has_recipient = false;
     connection.command(commands::Mail::new(envelope.from().cloned(), Vec::new()))?;
     for to in envelope.to().iter().filter(|to| !settled.contains(&to.to_string())) {
         match connection.command(commands::Rcpt::new(to.clone(), Vec::new())) {

@@ -56,11 +56,13 @@ fn run() -> Result<(), Box<dyn std::error::Error>> {
     let ((leased, set_back), _) = pid1.expect::<(Option<IpAddr>, _)>()?;
     setup.addresses.extend(leased);
     setup.clock_set_back = set_back;
-    let (setup, parent) = (Arc::new(setup), Parent::new(pid1.try_clone()?));
+    let setup = Arc::new(setup);
+    let parent = Parent::new(pid1.try_clone()?);
     let api = Api::new(&setup);
     let channels = start_channels(&setup, &api, &parent)?;
     if !channels.is_empty() {
-        let (setup, parent) = (setup.clone(), parent.clone());
+        let setup = setup.clone();
+        let parent = parent.clone();
         std::thread::spawn(move || watch::run(&api, &setup, &parent, channels));
     }
     let servers = setup.monitoring.syslog.iter();
@@ -81,7 +83,8 @@ fn start_channels(setup: &Arc<Setup>, api: &Api, parent: &Parent) -> Result<Chan
         Some(AllWell::new(name, outbox.clone(), *interval))
     };
     for hook in setup.monitoring.webhooks.clone() {
-        let (name, format) = (hook.name.clone(), hook.format);
+        let name = hook.name.clone();
+        let format = hook.format;
         let outbox =
             Outbox::start(Some(parent.reporter(&name)), move |batch| webhook::send(&hook, batch));
         channels.all_well.extend(all_well(&name, &outbox));

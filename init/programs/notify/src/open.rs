@@ -103,7 +103,8 @@ impl Open {
     /// Returns the events to log: problems that have lasted long enough without an event, and the
     /// ends of problems that have no event for their end.
     pub(crate) fn compare(&mut self, status: &Status, now: Instant) -> Vec<(Class, String)> {
-        let (mut events, mut present) = (Vec::new(), Vec::new());
+        let mut events = Vec::new();
+        let mut present = Vec::new();
         let lacks_node = status.problems.iter().any(|problem| problem.reason == Reason::NodeAbsent);
         for problem @ Problem { reason, text, .. } in &status.problems {
             let Some(((kind, after), key)) = rule(*reason).zip(Key::of_problem(problem)) else {

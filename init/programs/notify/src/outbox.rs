@@ -148,7 +148,8 @@ impl<T: Send + 'static> Outbox<T> {
     /// Queues a message and wakes the delivery thread. A full queue drops its oldest message.
     /// `what` names the message in delivery reports; with `None` there is no report and no retry.
     fn add(&self, what: Option<String>, message: T) {
-        let (mut queue, now) = (self.lock(), Instant::now());
+        let mut queue = self.lock();
+        let now = Instant::now();
         if queue.waiting.len() >= limits::QUEUE {
             queue.waiting.pop_front();
             queue.dropped += 1;

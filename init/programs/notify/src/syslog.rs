@@ -88,7 +88,8 @@ impl Sender {
         let output =
             self.connection.config.output.then(|| self.api.output(self.next_line)).flatten();
         if output.as_ref().is_some_and(|output| output.next < self.next_line) {
-            (self.next_line, self.confirmed.1) = (0, 0);
+            self.next_line = 0;
+            self.confirmed.1 = 0;
             return self.forward(is_test);
         }
         let lines = output.map_or_else(Vec::new, |output| output.lines);
@@ -104,7 +105,9 @@ impl Sender {
                 Level::Warn => WARNING,
                 Level::Alert => CRITICAL,
             };
-            let (time_ms, seq, kind) = (event.time_ms, event.seq, &text::word(event.kind));
+            let time_ms = event.time_ms;
+            let seq = event.seq;
+            let kind = &text::word(event.kind);
             let record = Record { severity, time_ms, app: "kodo", kind, seq, text: &event.text };
             self.send(&record, synchronized)?;
             self.next_event = seq + 1;
@@ -115,7 +118,10 @@ impl Sender {
                 "lines of output",
                 synchronized,
             )?;
-            let (time_ms, seq, app, text) = (line.time_ms, line.seq, &line.service, &line.text);
+            let time_ms = line.time_ms;
+            let seq = line.seq;
+            let app = &line.service;
+            let text = &line.text;
             let record =
                 Record { severity: INFORMATIONAL, time_ms, app, kind: "output", seq, text };
             self.send(&record, synchronized)?;
@@ -126,7 +132,8 @@ impl Sender {
 
     fn confirm(&mut self) -> io::Result<()> {
         self.connection.confirm()?;
-        (self.confirmed, self.unconfirmed) = ((self.next_event, self.next_line), 0);
+        self.confirmed = (self.next_event, self.next_line);
+        self.unconfirmed = 0;
         Ok(())
     }
 

@@ -38,8 +38,10 @@ pub(crate) fn now_ms() -> u64 {
 pub(crate) fn timestamp(time_ms: u64) -> String {
     const DAY: u64 = 86_400_000;
     const FOUR_CENTURIES: u64 = 146_097;
-    let (days, ms) = (time_ms / DAY, time_ms % DAY);
-    let (mut year, mut day) = (1970 + days / FOUR_CENTURIES * 400, days % FOUR_CENTURIES);
+    let days = time_ms / DAY;
+    let ms = time_ms % DAY;
+    let mut year = 1970 + days / FOUR_CENTURIES * 400;
+    let mut day = days % FOUR_CENTURIES;
     let leap = |year: u64| {
         u64::from(year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400)))
     };
@@ -55,7 +57,9 @@ pub(crate) fn timestamp(time_ms: u64) -> String {
         day -= length;
         month += 1;
     }
-    let (hour, minute, second) = (ms / 3_600_000, ms / 60_000 % 60, ms / 1000 % 60);
+    let hour = ms / 3_600_000;
+    let minute = ms / 60_000 % 60;
+    let second = ms / 1000 % 60;
     format!("{year}-{month:02}-{:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", day + 1, ms % 1000)
 }
 

@@ -69,8 +69,10 @@ impl Channels {
 
 pub(crate) fn run(api: &Api, setup: &Setup, parent: &Parent, mut channels: Channels) -> ! {
     let started = Instant::now();
-    let (mut next, mut collector) = (0, Collector::default());
-    let (mut open, mut look_at) = (Open::default(), started);
+    let mut next = 0;
+    let mut collector = Collector::default();
+    let mut open = Open::default();
+    let mut look_at = started;
     // The API may need several pages for the events from before this process.
     let mut is_past = true;
     channels.trap(&linux_ha::agent_online(&setup.node));

@@ -147,7 +147,8 @@ fn webhook_is_retried_with_the_same_id_and_text_stays_text() {
     site.write("token", "t0ken");
     let node = Node::start("b", &site, &format!("{HOOK}ca_file = 'ca.pem'\ntoken_file = 'token'"));
     node.log("service-failed", "web", "", AWKWARD);
-    let (first, second) = (node.delivery(), node.delivery());
+    let first = node.delivery();
+    let second = node.delivery();
     assert!(
         first.outcome == Outcome::Retried
             && first.text.contains("will retry")
@@ -282,7 +283,8 @@ fn chats_get_their_own_fields_and_no_markup() {
 #[ignore = "needs servers for SNMP, syslog and mail"]
 fn return_of_the_node_resolves_its_failover_at_alertmanager_and_pagerduty() {
     let Some(site) = site() else { return };
-    let (pager, receiver) = (web(&site, "http", &[]), site.web(site.free_port(), "http", &[]));
+    let pager = web(&site, "http", &[]);
+    let receiver = site.web(site.free_port(), "http", &[]);
     let manager = site.alertmanager(site.free_port(), &receiver);
     site.write("manager", &format!("http://127.0.0.1:{}/api/v2/alerts", manager.port));
     site.write("key", "integration");
@@ -296,11 +298,14 @@ fn return_of_the_node_resolves_its_failover_at_alertmanager_and_pagerduty() {
         // It has lasted long enough to end at once.
         let events = &mut node.state().events;
         let mut failover = events[1].clone();
-        (failover["seq"], failover["time_ms"]) = (2.into(), 1.into());
-        (failover["kind"], failover["subject"]) = ("failover".into(), "www".into());
+        failover["seq"] = 2.into();
+        failover["time_ms"] = 1.into();
+        failover["kind"] = "failover".into();
+        failover["subject"] = "www".into();
         events.push(failover);
     }
-    let (trigger, firing) = (pager.json("trigger"), receiver.json("firing"));
+    let trigger = pager.json("trigger");
+    let firing = receiver.json("firing");
     assert_eq!(
         (&trigger["body"]["routing_key"], &trigger["authorization"]),
         (&json!("integration"), &Value::Null)
@@ -333,8 +338,10 @@ fn missing_process_stays_open_and_an_expired_certificate_is_critical() {
     node.polled(2);
     let mut died = node.state().events[0].clone();
     // It has lasted long enough to end at once.
-    (died["seq"], died["time_ms"], died["kind"], died["subject"]) =
-        (1.into(), 1.into(), "process-down".into(), "filter".into());
+    died["seq"] = 1.into();
+    died["time_ms"] = 1.into();
+    died["kind"] = "process-down".into();
+    died["subject"] = "filter".into();
     node.state().events.push(died);
     assert_eq!(pager.json("trigger")["body"]["payload"]["severity"], "warning");
     node.polled(12);

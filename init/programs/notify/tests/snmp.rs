@@ -197,7 +197,8 @@ fn v3_trap_has_a_fixed_engine_id_and_a_growing_boot_counter() {
         "authUser log nms priv\ncreateUser -e 0x80001f8805{} nms SHA-256 passphrase AES passphrase\n",
         id.trim()
     );
-    let (receiver, port) = (site.snmptrapd(site.free_port(), &config), site.free_port());
+    let receiver = site.snmptrapd(site.free_port(), &config);
+    let port = site.free_port();
     let tables = format!(
         "[snmp]\nport = {port}\n{USER}[[snmp.trap]]\nhost = '127.0.0.1'\nport = {}\nuser = 'nms'\n\
          inform = false",

@@ -68,7 +68,8 @@ fn boot(
     let signals =
         SignalFd::new(&[Signal::Child, Signal::Terminate, Signal::Interrupt, Signal::Power])
             .map_err(|error| format!("signalfd: {error}"))?;
-    let (mut dev, loader) = (Link::new(launch(Process::Dev)?), Link::new(launch(Process::Loader)?));
+    let mut dev = Link::new(launch(Process::Dev)?);
+    let loader = Link::new(launch(Process::Loader)?);
     let mut processes = Processes::default();
     for process in [Process::Net, Process::Svc] {
         processes.register(process, launch(process)?);
@@ -185,7 +186,8 @@ fn load(
     dev: &mut Link,
     early: &mut Early,
 ) -> Outcome<(Boot, Result<OwnedFd, String>)> {
-    let (mut running, mut identity) = (Err(String::new()), None);
+    let mut running = Err(String::new());
+    let mut identity = None;
     loop {
         if !loader.is_readable_within(Process::Loader.spec().deadline())? {
             return Err("the loader process hangs".into());

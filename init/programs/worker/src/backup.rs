@@ -145,7 +145,8 @@ fn save_live(lease: &mut Lease, parent: Option<&Listed>) -> Outcome {
 }
 
 fn backup_of(name: &str, series: &str) -> Outcome<Call> {
-    let (host, tag) = (std::env::var(HOST)?, format!("{SERIES}{series}"));
+    let host = std::env::var(HOST)?;
+    let tag = format!("{SERIES}{series}");
     let mut call =
         Call::of(&["backup", "--json", "--no-scan", "--host", &host, "--tag", &tag, "."]);
     // One empty directory stays, because restic refuses to save nothing.

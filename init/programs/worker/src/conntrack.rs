@@ -128,7 +128,8 @@ impl Shared {
 
     /// Changes the state, and tells PID 1 what follows from that.
     fn change(&self, change: impl FnOnce(&mut State)) {
-        let (state, Replication { node, group, peers, .. }) = (&mut *self.state(), &self.setup);
+        let state = &mut *self.state();
+        let Replication { node, group, peers, .. } = &self.setup;
         change(state);
         if state.followers.values().all(|follower| follower.flushed == state.flushes) {
             state
@@ -181,7 +182,8 @@ pub(crate) fn run(pid1: Link) -> Result<()> {
 }
 
 fn replicate(mut pid1: Link, timers: Timers) -> Result<()> {
-    let ((setup, _), (is_active, _)) = (pid1.expect()?, pid1.expect()?);
+    let (setup, _) = pid1.expect()?;
+    let (is_active, _) = pid1.expect()?;
     let state = Mutex::new(State { is_active, ..State::default() });
     let shared = &*Box::leak(Box::new(Shared {
         setup,

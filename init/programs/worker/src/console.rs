@@ -34,7 +34,8 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let screen =
         kodo_sys::process::inherited(0).ok().filter(|fd| kodo_sys::tty::size(fd).is_some());
     let mut recent: Vec<String> = Vec::new();
-    let (mut shown, mut problems) = (None, Vec::new());
+    let mut shown = None;
+    let mut problems = Vec::new();
     let mut problems_end = Duration::ZERO;
     while let Some((message, memory)) = pid1.receive::<ToConsole>()? {
         match message {

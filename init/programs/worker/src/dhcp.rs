@@ -99,7 +99,8 @@ fn configure(interface: &mut Interface, event: &Event<'_>) -> News {
     interface
         .update_ip_addrs(|all| *all = lease.iter().map(|lease| lease.address.into()).collect());
     interface.routes_mut().remove_default_ipv4_route();
-    let (lease, packet) = (lease?, lease?.packet.as_ref()?);
+    let packet = lease?.packet.as_ref()?;
+    let lease = lease?;
     let router = option(packet, ROUTERS).map(Ipv4Addr::from);
     if let Some(router) = router {
         // The table was just emptied.
@@ -202,7 +203,8 @@ mod tests {
             let server = UdpSocket::bind("0.0.0.0:67").unwrap();
             server.set_read_timeout(Some(SOON)).unwrap();
             let (ours, theirs) = seqpacket::pair().unwrap();
-            let (mut pid1, end) = (Link::new(ours), boottime() + Duration::from_millis(300));
+            let mut pid1 = Link::new(ours);
+            let end = boottime() + Duration::from_millis(300);
             let socket = PacketSocket::open(1, Traffic::Dhcp).unwrap();
             pid1.send_with(&("a", [2_u8; 6], end), Some(kodo_sys::AsFd::as_fd(&socket))).unwrap();
             std::thread::spawn(|| drop(run(Link::new(theirs))));

@@ -62,7 +62,9 @@ fn serve(link: Link, interval: Duration) -> Outcome {
             continue;
         }
         under_way.push(request.clone());
-        let (ends, nodes, answers) = (ends.clone(), Arc::clone(&nodes), Arc::clone(&answers));
+        let ends = ends.clone();
+        let nodes = Arc::clone(&nodes);
+        let answers = Arc::clone(&answers);
         thread::Builder::new().spawn(move || {
             work(&nodes, node, &answers);
             // This fails only if the process is ending.
@@ -119,7 +121,10 @@ fn check_regularly(changed: &Receiver<Nodes>, interval: Duration, answers: &Chan
     let mut passed: Vec<u32> = Vec::new();
     loop {
         match changed.recv_timeout(interval) {
-            Ok(new) => (passed, nodes) = (vec![0; new.len()], new),
+            Ok(new) => {
+                passed = vec![0; new.len()];
+                nodes = new;
+            }
             Err(RecvTimeoutError::Disconnected) => return,
             Err(RecvTimeoutError::Timeout) => thread::scope(|scope| {
                 for (id, (node, passed)) in nodes.iter().zip(&mut passed).enumerate() {

@@ -31,7 +31,9 @@ pub(crate) fn settings(cluster: &Cluster, _: &Node) -> Option<Vec<String>> {
 pub(crate) fn run(mut pid1: Link) -> Outcome {
     let (servers, _) = pid1.expect::<Vec<String>>()?;
     pid1.answer_pings()?;
-    let (mut selector, mut denied, mut retry) = (Selector::default(), Vec::new(), RETRY);
+    let mut selector = Selector::default();
+    let mut denied = Vec::new();
+    let mut retry = RETRY;
     loop {
         let ask = |name: &String| ask((name.as_str(), PORT).to_socket_addrs().ok()?, &mut denied);
         let answers: Vec<_> = servers.iter().map(ask).collect();
@@ -78,7 +80,8 @@ fn query(server: SocketAddr) -> io::Result<Answer> {
     socket.set_read_timeout(Some(TIMEOUT))?;
     let nonce = machine::random()?;
     let micros = || i64::try_from(time_of_day::now().as_micros()).unwrap_or(i64::MAX);
-    let (mut bytes, sent) = (packet::request(nonce), micros());
+    let mut bytes = packet::request(nonce);
+    let sent = micros();
     socket.send(&bytes)?;
     Ok(match socket.recv(&mut bytes) {
         Ok(packet::LENGTH) => packet::read(&bytes, nonce, sent, micros()),
@@ -93,7 +96,8 @@ mod tests {
     #[test]
     fn server_that_denied_access_is_not_asked_again() {
         let server = UdpSocket::bind("127.0.0.1:0").unwrap();
-        let (address, mut denied) = (server.local_addr().unwrap(), Vec::new());
+        let address = server.local_addr().unwrap();
+        let mut denied = Vec::new();
         // It answers once.
         std::thread::spawn(move || {
             let mut bytes = [0; packet::LENGTH];

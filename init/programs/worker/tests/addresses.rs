@@ -120,7 +120,8 @@ fn a_conflict_keeps_only_its_own_address_from_a_failover() {
 /// of the service.
 #[test]
 fn a_slow_answer_during_the_start_of_services_keeps_the_vip_unbound() {
-    let (mut pair, tick) = (Pair::new(CLUSTER), Duration::from_millis(1));
+    let mut pair = Pair::new(CLUSTER);
+    let tick = Duration::from_millis(1);
     pair.world.nodes[0] = None;
     pair.world.acts.clear();
     let end = pair.world.now + 4 * SETTLE;

@@ -132,7 +132,8 @@ impl App {
     /// The status with everything that this process knows about its own node. `api::judge` has not
     /// filled in its health and problems yet.
     pub(crate) async fn local_status(&self) -> Result<api::Status, Failure> {
-        let (mut status, config) = (self.bare_status().await?, self.config());
+        let mut status = self.bare_status().await?;
+        let config = self.config();
         self.heard.add_releases(&mut status, &config.release);
         let told = self.node.told().clone();
 
@@ -142,9 +143,13 @@ impl App {
         if let Some(own) = status.nodes.iter_mut().find(|node| node.name == status.node) {
             own.degraded_bonds = told.bonds;
         }
-        (status.image, status.devices, status.acme) = (told.slots, told.devices, told.acme);
-        (status.filter, status.forwarded) = (told.filter.summary.clone(), told.forwarded);
-        (status.bgp, status.bgp_trial) = (told.bgp, told.bgp_trial);
+        status.image = told.slots;
+        status.devices = told.devices;
+        status.acme = told.acme;
+        status.filter = told.filter.summary.clone();
+        status.forwarded = told.forwarded;
+        status.bgp = told.bgp;
+        status.bgp_trial = told.bgp_trial;
         status.jobs = told.jobs;
         told.balancing.complete(&mut status);
         let synchronized = told
@@ -163,7 +168,8 @@ impl App {
 
     /// The complete status.
     pub(crate) async fn status(&self) -> Result<api::Status, Failure> {
-        let (mut status, config) = (self.local_status().await?, self.config());
+        let mut status = self.local_status().await?;
+        let config = self.config();
         for proxy in &config.proxies {
             let (routes, info) = tokio::join!(proxies::routes(proxy), proxies::info(proxy));
             // A proxy that runs, but did not answer `info` in time, gets an empty description:

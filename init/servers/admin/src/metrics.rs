@@ -51,7 +51,8 @@ impl Text {
 
 /// A count of thousandths or hundredths, as a decimal number.
 fn decimal(count: u64, digits: u32) -> String {
-    let (unit, digits) = (10_u64.pow(digits), digits as usize);
+    let unit = 10_u64.pow(digits);
+    let digits = digits as usize;
     format!("{}.{:0digits$}", count / unit, count % unit)
 }
 

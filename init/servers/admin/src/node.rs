@@ -276,7 +276,8 @@ impl Node {
                     self.told().filter = decode::<api::Filter>(memory).unwrap_or_default().into();
                 }
                 FromNode::Dropped(packets) => {
-                    let (mut drops, now) = (lock(&self.drops), crate::app::now_ms());
+                    let mut drops = lock(&self.drops);
+                    let now = crate::app::now_ms();
                     packets.into_iter().for_each(|packet| drops.add(now, packet));
                 }
                 FromNode::Peerings(all, trial) => {

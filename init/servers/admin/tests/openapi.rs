@@ -62,7 +62,8 @@ fn body_of(content: &Value) -> Value {
 /// Parameters of a query. A name that ends in `!` is required.
 fn query(all: &[(&str, &Value)]) -> Value {
     let one = |(name, schema): &(&str, &Value)| {
-        let (bare, required) = (name.trim_end_matches('!'), name.ends_with('!'));
+        let bare = name.trim_end_matches('!');
+        let required = name.ends_with('!');
         json!({"name": bare, "in": "query", "required": required, "schema": schema})
     };
     all.iter().map(one).collect()
@@ -72,7 +73,8 @@ fn document() -> Value {
     let mut settings = SchemaSettings::draft2020_12();
     settings.definitions_path = "/components/schemas".into();
     let mut described = Document { schemas: settings.into_generator(), paths: Map::new() };
-    let (number, text) = (&json!({"type": "integer", "minimum": 0}), &json!({"type": "string"}));
+    let number = &json!({"type": "integer", "minimum": 0});
+    let text = &json!({"type": "string"});
     let bytes =
         json!({"application/octet-stream": {"schema": {"type": "string", "format": "binary"}}});
     let sealed = body_of(&bytes);
@@ -101,10 +103,8 @@ fn document() -> Value {
     );
     let lines = |document: Value| json!({"application/jsonl": document["application/json"]});
     let connections = lines(described.json::<api::Line<api::Connection>>());
-    let (kind, port) = (
-        json!({"enum": ["socket", "balanced", "flow"]}),
-        json!({"type": "integer", "minimum": 0, "maximum": 65535}),
-    );
+    let kind = json!({"enum": ["socket", "balanced", "flow"]});
+    let port = json!({"type": "integer", "minimum": 0, "maximum": 65535});
     described.add(
         "get",
         api::CONNECTIONS,
@@ -124,16 +124,12 @@ fn document() -> Value {
         "Deletes the selected flows on this node, and lists them.",
         &connections,
     )["requestBody"] = selection;
-    let (test, attempts) = (
-        body_of(&described.json::<api::NetTest>()),
-        lines(described.json::<api::Line<api::Attempt>>()),
-    );
+    let test = body_of(&described.json::<api::NetTest>());
+    let attempts = lines(described.json::<api::Line<api::Attempt>>());
     described.add("post", api::NET_TEST, "Pings, connects or looks up a name.", &attempts)["requestBody"] =
         test;
-    let (capture, packets) = (
-        body_of(&described.json::<api::Capture>()),
-        json!({"application/x-pcapng": bytes["application/octet-stream"]}),
-    );
+    let capture = body_of(&described.json::<api::Capture>());
+    let packets = json!({"application/x-pcapng": bytes["application/octet-stream"]});
     described.add("post", api::CAPTURE, "Captures packets. Needs HTTPS.", &packets)["requestBody"] =
         capture;
     described.get::<api::Machine>(api::MACHINE, "Counters of processors, memory and interfaces.");
@@ -183,7 +179,8 @@ fn document() -> Value {
         sealed.clone();
     described.post::<()>(api::ENROL, "Stores the cluster's keys in the firmware.");
     let part = described.post::<()>(api::IMAGE, "Writes a part of an image to the spare slot.");
-    (part["requestBody"], part["parameters"]) = (sealed, query(&[("at!", number)]));
+    part["requestBody"] = sealed;
+    part["parameters"] = query(&[("at!", number)]);
     described.post::<()>(api::IMAGE_START, "Boots the spare slot next, on trial.");
     described
         .post::<()>(api::IMAGE_REBOOT, "Hands over and reboots, if the other nodes can serve.")["parameters"] =
@@ -220,7 +217,8 @@ fn the_document_is_current() {
 
 #[test]
 fn every_path_in_the_sources_is_documented() {
-    let (document, own) = (document(), Path::new(env!("CARGO_MANIFEST_DIR")));
+    let document = document();
+    let own = Path::new(env!("CARGO_MANIFEST_DIR"));
     let directories =
         ["src/routes", "src/pollers", "../../formats/api/src/wire"].map(|path| own.join(path));
     let mut seen = 0;
@@ -240,7 +238,8 @@ fn every_path_in_the_sources_is_documented() {
 
 #[test]
 fn a_viewer_can_change_nothing() {
-    let (child, document) = (Child::ok(), document());
+    let child = Child::ok();
+    let document = document();
     let paths = document["paths"].as_object().unwrap();
     let (changing, reading): (Vec<_>, Vec<_>) =
         paths.iter().partition(|path| path.1.get("post").is_some());

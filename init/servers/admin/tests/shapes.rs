@@ -152,8 +152,10 @@ fn steal(status: &mut Status) {
 fn copy(status: &mut Status, state: CopyState) -> &mut VolumeStatus {
     let copy = CopyStatus { state, ..CopyStatus::default() };
     let name = "data".try_into().unwrap();
-    let (peer, facts) = (Some("node2".try_into().unwrap()), VolumeFacts::default());
-    let (risk, keeping) = (None, None);
+    let peer = Some("node2".try_into().unwrap());
+    let facts = VolumeFacts::default();
+    let risk = None;
+    let keeping = None;
     status.volumes.push(VolumeStatus { name, peer, copy, mounted: false, facts, risk, keeping });
     &mut status.volumes[0]
 }
@@ -162,7 +164,8 @@ fn copy(status: &mut Status, state: CopyState) -> &mut VolumeStatus {
 fn bar(status: &mut Status, bar: Bar) {
     let group = &mut status.groups[0];
     group.holder = Some("node2".try_into().unwrap());
-    (group.state, group.bar) = (GroupState::Blocked, Some(bar));
+    group.state = GroupState::Blocked;
+    group.bar = Some(bar);
     group.sees.banned = NodeSet::only(NodeId(0));
 }
 
@@ -397,7 +400,8 @@ fn every_fault_is_a_concern_and_says_where() {
              still take over",
             |s| {
                 let volume = copy(s, CopyState::Unsure);
-                (volume.copy.asks, volume.mounted) = (true, true);
+                volume.copy.asks = true;
+                volume.mounted = true;
                 volume.risk = Some(ReplicaRisk::AwaitsTakeover);
             },
         ),
@@ -586,7 +590,8 @@ fn orders_are_strict() {
 
 #[test]
 fn an_order_is_a_path_and_a_body() {
-    let (group, node) = ("www".to_owned(), "node1".to_owned());
+    let group = "www".to_owned();
+    let node = "node1".to_owned();
     let hash = "0123456789abcdef".to_owned();
     let orders = [
         Order::Standby { node, on: true },

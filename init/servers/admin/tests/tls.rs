@@ -16,8 +16,8 @@ fn statuses(mode: TlsMode) -> [String; 3] {
     let pem = own.cert.pem() + &own.signing_key.serialize_pem();
     let child = Child::configured(
         |config| {
-            (config.tls, config.certificate) =
-                (mode, (mode != TlsMode::Off).then_some(Secret::from(pem)));
+            config.tls = mode;
+            config.certificate = (mode != TlsMode::Off).then_some(Secret::from(pem));
         },
         |pid1, asks| {
             child::serve(&pid1, &asks, |_| Some(Reply::Ok { nodes: 2, disks: NodeSet::EMPTY }));

@@ -58,7 +58,8 @@ fn can_use_http(request: &Request<'_>, method: Method) -> bool {
     // From iPXE's `features.h`.
     const HTTP: u8 = 0x13;
     const BZIMAGE: u8 = 0x18;
-    let (mut rest, mut features) = (request.option(option::IPXE).unwrap_or_default(), Vec::new());
+    let mut rest = request.option(option::IPXE).unwrap_or_default();
+    let mut features = Vec::new();
     while let [feature, length, values @ ..] = rest {
         features.push(*feature);
         rest = values.get(usize::from(*length)..).unwrap_or_default();
@@ -238,7 +239,8 @@ impl Dhcp {
         if self.attempts.len() == limits::ATTEMPTS {
             self.attempts.pop_front();
         }
-        let (xid, is_discover) = (request.xid(), request.kind() == Some(DISCOVER));
+        let xid = request.xid();
+        let is_discover = request.kind() == Some(DISCOVER);
         let slots = Slots::read(&self.config.directory);
         let continued = previous.filter(|attempt| {
             if is_discover {

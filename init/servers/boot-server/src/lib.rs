@@ -189,7 +189,8 @@ impl Events {
 /// Serves until a server fails, and returns the reason. `log` gets the lines of the log.
 pub fn run(config: BootServer, mut log: impl FnMut(String)) -> String {
     let (sender, receiver) = mpsc::sync_channel(limits::EVENTS);
-    let (config, events) = (Arc::new(config), Events(sender));
+    let config = Arc::new(config);
+    let events = Events(sender);
     if let Err(why) = start(&config, &events) {
         return why;
     }

@@ -46,7 +46,8 @@ impl Log {
             Event::Sent { client, file, bytes } => {
                 let is_loader = file.ends_with(BIOS);
                 if is_loader {
-                    (self.bios_boots, self.bios_waiting) = (true, None);
+                    self.bios_boots = true;
+                    self.bios_waiting = None;
                 }
                 let boots = if is_loader { " boots by BIOS: it" } else { "" };
                 Some(format!("{client}{boots} fetched {file} by TFTP ({bytes} bytes)"))
@@ -81,7 +82,8 @@ mod tests {
 
     #[test]
     fn bios_advice_is_given_only_when_the_loader_is_not_fetched() {
-        let (mut log, start) = (Log::default(), Instant::now());
+        let mut log = Log::default();
+        let start = Instant::now();
         let unanswered = || Event::BiosUnanswered("node1".to_owned());
         assert_eq!(log.handle(unanswered(), start), None);
         assert_eq!(log.poll(start), None);
@@ -98,7 +100,8 @@ mod tests {
 
     #[test]
     fn warnings_are_neither_repeated_nor_unbounded() {
-        let (mut log, start) = (Log::default(), Instant::now());
+        let mut log = Log::default();
+        let start = Instant::now();
         let mut logged = |n: usize, now| log.handle(Event::Warning(n.to_string()), now).is_some();
         assert!(logged(0, start) && !logged(0, start));
         assert_eq!((1..1000).filter(|n| logged(*n, start)).count(), limits::WARNINGS - 1);

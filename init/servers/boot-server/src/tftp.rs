@@ -52,7 +52,8 @@ impl ReadRequest {
     #[must_use]
     pub fn decode(datagram: &[u8]) -> Option<ReadRequest> {
         let mut fields = datagram.strip_prefix(&[0, READ])?.split(|byte| *byte == 0);
-        let (name, _mode) = (fields.next()?, fields.next()?);
+        let name = fields.next()?;
+        let _mode = fields.next()?;
         // Some boot ROMs append the end marker of the DHCP options to the name.
         let name = name.strip_suffix(&[0xff]).unwrap_or(name);
         let is_plain = |part: &str| !part.starts_with('.');
@@ -121,7 +122,8 @@ pub(crate) fn serve(socket: &UdpSocket, config: &Arc<BootServer>, events: &Event
             warn("too many transfers at once");
             continue;
         }
-        let (config, own_events) = (Arc::clone(config), events.clone());
+        let config = Arc::clone(config);
+        let own_events = events.clone();
         let run = move || transfer(&request, client, &config, &own_events);
         match thread::Builder::new().spawn(run) {
             Ok(transfer) => transfers.push(transfer),
@@ -146,7 +148,8 @@ fn transfer(request: &ReadRequest, client: SocketAddr, config: &BootServer, even
             request.timeout.map_or(limits::RESEND, |seconds| Duration::from_secs(seconds.into()));
         Transfer { socket, timeout }.send(request, &file, size)
     };
-    let (client, file) = (client.ip(), request.name.clone());
+    let client = client.ip();
+    let file = request.name.clone();
     match send() {
         Ok(Some(bytes)) => events.send(Event::Sent { client, file, bytes }),
         Ok(None) => {}
@@ -185,7 +188,8 @@ impl Transfer {
             file.read_exact_at(&mut packet[4..], offset).map(|()| packet)
         };
         // The last block is shorter than the others, and may be empty.
-        let (mut next, last) = (1, size / block + 1);
+        let mut next = 1;
+        let last = size / block + 1;
         while next <= last {
             let acknowledged = self.deliver(next, last.min(next + window - 1), data)?;
             next = acknowledged.ok_or_else(|| io::Error::other("the client aborted"))? + 1;

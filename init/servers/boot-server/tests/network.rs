@@ -146,7 +146,9 @@ fn a_size_probe_is_followed_by_a_windowed_transfer_from_the_same_port() {
     assert_eq!(options, b"\0\x06windowsize\x004\0");
     let acknowledge = |block: u16| client.send_to(&[[0, 4], block.to_be_bytes()].concat(), port);
     acknowledge(0).unwrap();
-    let (mut content, mut expected, mut lose) = (Vec::<u8>::new(), 1_u16, Some(7));
+    let mut content = Vec::<u8>::new();
+    let mut expected = 1_u16;
+    let mut lose = Some(7);
     loop {
         let (packet, _) = next().unwrap();
         if packet[..4] != [[0, 3], expected.to_be_bytes()].concat() {

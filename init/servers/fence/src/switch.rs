@@ -140,7 +140,8 @@ fn switch(device: &Device, on: bool) -> Result<(), Error> {
             return Ok(());
         }
         session.set_power(on)?;
-        let (mut patience, mut resend) = (RESEND, Deadline::after(RESEND));
+        let mut patience = RESEND;
+        let mut resend = Deadline::after(RESEND);
         let mut power = session.power()?;
         while power != wanted {
             if !deadline.pause(PAUSE) {

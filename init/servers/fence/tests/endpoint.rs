@@ -60,7 +60,8 @@ impl Endpoint {
         let state = Arc::new(Mutex::new(state));
         let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
         let address = listener.local_addr().unwrap();
-        let (tls, served) = (settings(), Arc::clone(&state));
+        let tls = settings();
+        let served = Arc::clone(&state);
         thread::spawn(move || {
             for stream in listener.incoming() {
                 // A client may leave in the middle of a request.

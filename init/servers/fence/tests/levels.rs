@@ -28,7 +28,8 @@ fn two_power_supplies_are_both_off_before_either_is_on() {
     assert_eq!(levels::power(&levels::status(&devices)), Some(Power::On));
     let (done, steps) = carry_out(&devices, Order::Reboot);
     assert!(done);
-    let [off, on] = [(1, Ok(Power::Off)), (1, Ok(Power::On))];
+    let off = (1, Ok(Power::Off));
+    let on = (1, Ok(Power::On));
     assert_eq!(steps, [off.clone(), off, on.clone(), on]);
 
     // With one of them off, the machine runs on.
@@ -40,7 +41,8 @@ fn two_power_supplies_are_both_off_before_either_is_on() {
 
 #[test]
 fn the_next_level_is_tried_when_one_fails() {
-    let (dead, endpoint) = (Endpoint::start(), Endpoint::start());
+    let dead = Endpoint::start();
+    let endpoint = Endpoint::start();
     dead.state.lock().unwrap().alive = 0;
     let first = Device { timeout: Duration::from_secs(1), ..dead.device() };
     let second = Device { level: 2, ..endpoint.device() };

@@ -63,7 +63,8 @@ fn slow_relay(bmc: SocketAddr) -> SocketAddr {
     let socket = UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)).unwrap();
     let address = socket.local_addr().unwrap();
     thread::spawn(move || {
-        let (mut buffer, mut client) = ([0; 1024], bmc);
+        let mut buffer = [0; 1024];
+        let mut client = bmc;
         loop {
             let (length, from) = socket.recv_from(&mut buffer).unwrap();
             if from != bmc {

@@ -36,7 +36,8 @@ pub fn days_left(root: &Path) -> Option<i64> {
 
 /// The files that may have a certificate or a key. Links are not followed.
 fn candidates(root: &Path) -> Vec<PathBuf> {
-    let (mut directories, mut files) = (vec![root.to_owned()], Vec::new());
+    let mut directories = vec![root.to_owned()];
+    let mut files = Vec::new();
     while let Some(directory) = directories.pop() {
         for entry in fs::read_dir(directory).into_iter().flatten().flatten() {
             let (path, Ok(kind)) = (entry.path(), entry.file_type()) else { continue };
@@ -65,8 +66,8 @@ mod tests {
     fn only_certificates_with_their_key_are_reported() {
         let root = tempfile::tempdir().unwrap();
         let write = |days: u64, certificate: &str, key: Option<&str>| {
-            let (pair, mut subject) =
-                (rcgen::KeyPair::generate().unwrap(), rcgen::CertificateParams::default());
+            let pair = rcgen::KeyPair::generate().unwrap();
+            let mut subject = rcgen::CertificateParams::default();
             subject.not_after =
                 (SystemTime::now() + Duration::from_secs(days * 86_400 + 600)).into();
             let files = [

@@ -104,7 +104,8 @@ async fn serve(fd: OwnedFd) -> Result<Infallible, Error> {
             }
             Err(_) => continue,
         };
-        let (asker, config) = (Arc::clone(&asker), Arc::clone(&config));
+        let asker = Arc::clone(&asker);
+        let config = Arc::clone(&config);
         tokio::spawn(async move {
             let mut days = None;
             let result = match config.services.get(usize::from(request.service.0)) {
@@ -181,7 +182,9 @@ async fn exchange(
             .map(|()| 0)
             .map_err(|_| ProbeError::Text),
         ProbeKind::Http { secure, path, status, body } => {
-            let (stream, status, body) = (connect().await?, *status, body.as_deref());
+            let stream = connect().await?;
+            let status = *status;
+            let body = body.as_deref();
             let host = target.host.as_deref().unwrap_or("localhost");
             if !secure {
                 return page(stream, (host, path), status, body).await;

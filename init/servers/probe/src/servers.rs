@@ -38,12 +38,15 @@ const SILENT_RISE: u8 = 3;
 pub fn run(pid1: OwnedFd, helper: OwnedFd, balancers: &[Balancer]) -> Result<Infallible, Error> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     runtime.block_on(async {
-        let (pid1, helper) = (Channel::new(pid1)?, Channel::new(helper)?);
-        let (tls, targets) = (Arc::new(tls::Client::new()?), targets(balancers));
+        let pid1 = Channel::new(pid1)?;
+        let helper = Channel::new(helper)?;
+        let tls = Arc::new(tls::Client::new()?);
+        let targets = targets(balancers);
         let (verdicts, mut changed) = watch::channel(vec![(None, false); targets.len()]);
         let mut start = Duration::ZERO;
         for (at, target) in targets.into_iter().enumerate() {
-            let (verdicts, tls) = (verdicts.clone(), Arc::clone(&tls));
+            let verdicts = verdicts.clone();
+            let tls = Arc::clone(&tls);
             start += STAGGER;
             tokio::spawn(async move {
                 sleep(start).await;
@@ -201,7 +204,8 @@ mod tests {
 
     #[test]
     fn only_results_in_a_row_change_a_server() {
-        let (check, mut count) = (check(CheckKind::Tcp), Count::default());
+        let check = check(CheckKind::Tcp);
+        let mut count = Count::default();
         let states = "-+--+---+-++".chars().map(|result| {
             count.changes(&check, if result == '+' { Ok(()) } else { Err(Failure::Unreachable) });
             count.verdict.map_or('?', |verdict| if verdict.is_ok() { 'u' } else { 'd' })

@@ -66,7 +66,8 @@ fn read(text: &str) -> Result<Cluster, String> {
     let mut words = nodes.split("; ");
     let nodes = words.next().and_then(|nodes| nodes.strip_prefix("nodes "));
     let nodes = nodes.expect("nodes come first");
-    let (mut split, mut keys) = ("accept", "1");
+    let mut split = "accept";
+    let mut keys = "1";
     for word in words {
         match word.strip_prefix("keys ") {
             Some(numbers) => keys = numbers,
@@ -216,7 +217,9 @@ fn the_cluster_does_what_the_cases_say() {
         .map(|entry| entry.expect("readable").path())
         .collect();
     files.sort();
-    let (mut count, mut titles, mut wrong) = (0, Vec::new(), String::new());
+    let mut count = 0;
+    let mut titles = Vec::new();
+    let mut wrong = String::new();
     for path in files {
         let text = std::fs::read_to_string(&path).expect("readable");
         let name = path.file_name().unwrap_or_default().display().to_string();
@@ -242,7 +245,8 @@ fn the_cluster_does_what_the_cases_say() {
 
 /// Both texts, line by line, with the differences marked.
 fn difference(expect: &str, got: &str) -> String {
-    let (expect, got): (Vec<_>, Vec<_>) = (expect.lines().collect(), got.lines().collect());
+    let expect: Vec<_> = expect.lines().collect();
+    let got: Vec<_> = got.lines().collect();
     let same = expect.iter().zip(&got).take_while(|(a, b)| a == b).count();
     let mut text = String::new();
     for line in &expect[..same] {

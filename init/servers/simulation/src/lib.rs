@@ -187,7 +187,8 @@ impl Future {
     pub fn happen(&mut self, event: Event, value: &str) -> Result<Option<String>, String> {
         let refused = |why: &str| Ok(Some(format!("refused: {why}")));
         // Each event needs one of these.
-        let (node, group) = (node(&self.config, value), group(&self.config, value));
+        let node = node(&self.config, value);
+        let group = group(&self.config, value);
         let pair = pair(&self.config, value);
         let nodes = &mut self.nodes;
         match event {
@@ -490,7 +491,8 @@ impl Future {
         let mut halted = vec![false; placed.len()];
         for group in sequence.iter().copied() {
             let id = GroupId::from_index(group);
-            let (before, after) = (runs[group], placed[group].nodes);
+            let before = runs[group];
+            let after = placed[group].nodes;
             let missing = self.musts(group).find(|order| {
                 let first = order.first.index();
                 !self.is_pinned(group) && self.states[first].holders.is_empty()

@@ -28,7 +28,8 @@ impl Future {
     /// A node loses its memory. The mark of a replica that has written alone stays.
     pub(super) fn forget_rights(&mut self, node: NodeId) {
         for group in self.config.group_ids() {
-            let (pair, current) = (self.config.replicas(group), &mut self.current[group.index()]);
+            let pair = self.config.replicas(group);
+            let current = &mut self.current[group.index()];
             let has_mark =
                 *current == NodeSet::only(node) && self.states[group.index()].holders == *current;
             if pair.contains(node) && !has_mark && after_boot(&self.config, group).is_empty() {

@@ -152,7 +152,8 @@ impl Replica {
     fn adopt(&mut self, number: u64, listing: Listing) -> Result<()> {
         let bytes = postcard::to_allocvec(&listing).map_err(Error::other)?;
         self.version.head.hash = digest(&SHA256, &bytes).as_ref().to_vec();
-        (self.version.head.number, self.version.listing) = (number, Arc::new(listing));
+        self.version.head.number = number;
+        self.version.listing = Arc::new(listing);
         fs::write(self.current.with_file_name(NUMBER), number.to_string())
     }
 
@@ -169,7 +170,8 @@ impl Replica {
     }
 
     fn copy(&mut self, round: Round) -> Result<()> {
-        let (Offer { head: own, secrets, listing }, heads) = (&self.version, self.heads());
+        let Offer { head: own, secrets, listing } = &self.version;
+        let heads = self.heads();
         let follows = round == Round::Follow;
         if follows && heads.is_empty() && !self.peers.is_empty() {
             return Err(Error::other("no other node answers"));

@@ -76,7 +76,8 @@ impl Scanner {
         self.scans = (self.scans + 1) % limits::REREAD;
         let mut before = std::mem::take(&mut self.known);
         before.retain(|_, _| self.scans > 0);
-        let (mut listing, mut left) = (Listing::new(), room);
+        let mut listing = Listing::new();
+        let mut left = room;
         let mut waiting = vec![PathBuf::new()];
         while let Some(name) = waiting.pop() {
             let entry = match self.look(root, &name, &before, left, &mut waiting) {
@@ -107,7 +108,8 @@ impl Scanner {
     ) -> Result<Option<Entry>> {
         let place = root.join(name);
         let found = fs::symlink_metadata(&place)?;
-        let (mode, size) = (found.mode() & limits::MODE, found.len());
+        let mode = found.mode() & limits::MODE;
+        let size = found.len();
         if found.is_dir() {
             let names = fs::read_dir(&place)?.map(|below| Ok(name.join(below?.file_name())));
             waiting.extend(names.collect::<Result<Vec<_>>>()?);

@@ -193,7 +193,8 @@ async fn converse(
 ) {
     let closes = &AtomicBool::new(false);
     let service = service_fn(move |request: Request<Incoming>| {
-        let (site, idle) = (Arc::clone(&site), idle.clone());
+        let site = Arc::clone(&site);
+        let idle = idle.clone();
         idle.set(None);
         closes.store(
             request.headers().get(CONNECTION).is_some_and(|value| value == "close"),

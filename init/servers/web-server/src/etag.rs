@@ -75,7 +75,8 @@ impl Tags {
 }
 
 async fn hash(file: &File, size: u64) -> Option<String> {
-    let (mut digest, mut left) = (Sha256::new(), 0..size);
+    let mut digest = Sha256::new();
+    let mut left = 0..size;
     loop {
         digest.update(files::read(file, &mut left).ok()?);
         if left.is_empty() {

@@ -11,7 +11,8 @@ pub(crate) fn render(
     role: Option<InstanceRole>,
     running: Duration,
 ) -> String {
-    let (node, cluster) = (escape(node), escape(cluster));
+    let node = escape(node);
+    let cluster = escape(cluster);
     let seconds = running.as_secs();
     let tenth = running.subsec_millis() / 100;
     let role = role

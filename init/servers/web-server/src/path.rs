@@ -44,7 +44,8 @@ fn decode(text: &str) -> Option<String> {
         decoded.push(match byte {
             b'%' => {
                 let digit = |byte: u8| char::from(byte).to_digit(16);
-                let (high, low) = (digit(bytes.next()?)?, digit(bytes.next()?)?);
+                let high = digit(bytes.next()?)?;
+                let low = digit(bytes.next()?)?;
                 u8::try_from(high * 16 + low).ok()?
             }
             byte => byte,

@@ -80,7 +80,8 @@ impl Site {
     }
 
     async fn look_up(&self, request: &Parts) -> Response<Content> {
-        let (path, query) = (request.uri.path(), request.uri.query());
+        let path = request.uri.path();
+        let query = request.uri.query();
         if path == NODE_PAGE {
             return self.node_page();
         }
@@ -138,7 +139,8 @@ impl Site {
         metadata: &Metadata,
         name: &str,
     ) -> Response<Content> {
-        let (tag, size) = (self.tags.of(&file, metadata).await, metadata.len());
+        let tag = self.tags.of(&file, metadata).await;
+        let size = metadata.len();
         let selection = select(request, tag.as_deref(), size);
         let content_range = match &selection {
             Selection::Part(part) => Some(format!("bytes {}-{}/{size}", part.start, part.end - 1)),

@@ -50,7 +50,8 @@ pub fn start(process: Process, channel: &impl AsFd, place: Place<'_>) -> Result<
     let spec = process.spec();
     let kernel_log = File::options().write(true).open("/dev/kmsg");
     let mut opened = Vec::from_iter(kernel_log.map(|log| (2, log.into())));
-    let (mut home, mut program) = (Home::Ours, Path::new(spec.program));
+    let mut home = Home::Ours;
+    let mut program = Path::new(spec.program);
     if let Privileges::User(Network::Echo, _) = spec.privileges {
         fs::write("/proc/sys/net/ipv4/ping_group_range", format!("{0} {0}", user(process)))?;
     }
@@ -68,7 +69,8 @@ pub fn start(process: Process, channel: &impl AsFd, place: Place<'_>) -> Result<
             filter: Some(filter(COMMON_FILTER)?),
         }),
         (Privileges::Owner, _, Some((root, identity))) => {
-            (home, program) = (Home::Own(root), root.own_program.as_deref().unwrap_or(program));
+            home = Home::Own(root);
+            program = root.own_program.as_deref().unwrap_or(program);
             Some(Confinement {
                 identity,
                 low_ports: false,
@@ -94,7 +96,8 @@ pub fn start(process: Process, channel: &impl AsFd, place: Place<'_>) -> Result<
         (_, Share::Low) => 1000,
         _ => 200,
     };
-    let (arguments, cgroup) = (["worker", spec.name].map(str::to_owned), place.cgroup);
+    let arguments = ["worker", spec.name].map(str::to_owned);
+    let cgroup = place.cgroup;
     let directory = place.directory.unwrap_or(Path::new("/"));
     Spawn {
         program,

@@ -201,7 +201,8 @@ impl Ring {
     pub fn lost(&self) -> Result<u32> {
         let mut counts = libc::tpacket_stats_v3 { tp_packets: 0, tp_drops: 0, tp_freeze_q_cnt: 0 };
         let mut length = libc::socklen_t::try_from(size_of_val(&counts)).unwrap_or(0);
-        let (socket, to) = (self.socket.as_raw_fd(), (&raw mut counts).cast());
+        let socket = self.socket.as_raw_fd();
+        let to = (&raw mut counts).cast();
         // SAFETY: the call writes at most `length` bytes, which is the size of `counts`.
         check(unsafe {
             libc::getsockopt(socket, libc::SOL_PACKET, libc::PACKET_STATISTICS, to, &raw mut length)

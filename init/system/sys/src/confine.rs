@@ -84,7 +84,8 @@ pub struct Confinement {
 }
 
 fn limit(resource: Resource, value: u64) -> Result<()> {
-    let (current, maximum) = (Some(value), Some(value));
+    let current = Some(value);
+    let maximum = Some(value);
     let limit = Rlimit { current, maximum };
     Ok(rustix::process::setrlimit(resource, limit)?)
 }

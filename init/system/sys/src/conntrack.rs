@@ -156,7 +156,8 @@ impl Tuple {
     /// other than ping.
     fn read(attributes: &[u8], direction: Direction) -> Option<Tuple> {
         // The numbers are those of `enum ctattr_tuple`, `ctattr_ip` and `ctattr_l4proto`.
-        let (addresses, header) = (find(attributes, 1)?, find(attributes, 2)?);
+        let addresses = find(attributes, 1)?;
+        let header = find(attributes, 2)?;
         let protocol = *find(header, 1)?.first()?;
         let port = |kind| Some(u16::from_be_bytes(*find(header, kind)?.first_chunk()?));
         let ports = match (Icmp::of(protocol), direction) {
@@ -355,7 +356,8 @@ impl Table {
         let spacer = |port| {
             let tuple =
                 Tuple { from: (NOWHERE, port).into(), to: (NOWHERE, 0).into(), protocol: UDP };
-            let (reply, progress) = (tuple.reversed(), SEEN_REPLY | ASSURED);
+            let reply = tuple.reversed();
+            let progress = SEEN_REPLY | ASSURED;
             (tuple, Entry { reply, progress, tcp: 0, timeout, mark: u32::MAX, scales: None })
         };
         self.renew(&Vec::from_iter((1..=count).map(spacer))).map(drop)

@@ -41,7 +41,8 @@ impl Accounts {
     /// Reads the current totals.
     #[must_use]
     pub fn read(&self) -> Option<Times> {
-        let (mut thread, mut processors) = ([0; 64], [0; 512]);
+        let mut thread = [0; 64];
+        let mut processors = [0; 512];
         parse(head(&self.thread, &mut thread)?, head(&self.processors, &mut processors)?)
     }
 }

@@ -194,7 +194,8 @@ impl Gate {
     pub fn defer(&self, ports: &[Deferred], nics: &[u32]) -> Result<Deferral> {
         const LOOPBACK: u32 = 1;
         let load = |hook| bpf::load(&program::deferral(hook, self.tables(), ports));
-        let (ingress, egress) = (load(Hook::Ingress)?, load(Hook::Egress)?);
+        let ingress = load(Hook::Ingress)?;
+        let egress = load(Hook::Egress)?;
         let mut links = vec![bpf::attach(egress.as_fd(), LOOPBACK, Hook::Egress)?];
         // A NIC may have disappeared.
         links.extend(nics.iter().flat_map(|nic| bpf::attach(ingress.as_fd(), *nic, Hook::Ingress)));
@@ -237,7 +238,8 @@ const BYTES: usize = VIPS * size_of::<Slot>();
 impl Slots {
     /// Maps the slots.
     pub fn map(slots: BorrowedFd<'_>) -> Result<Slots> {
-        let (anywhere, both) = (std::ptr::null_mut(), ProtFlags::READ | ProtFlags::WRITE);
+        let anywhere = std::ptr::null_mut();
+        let both = ProtFlags::READ | ProtFlags::WRITE;
         // SAFETY: a new mapping at an address of the kernel's choice; the map behind the
         // descriptor is of this length, else the call fails.
         let mapped =

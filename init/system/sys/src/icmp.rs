@@ -14,7 +14,8 @@ pub fn report_all(socket: impl AsFd, ipv6: bool) -> Result<()> {
         true => (libc::IPPROTO_IPV6, libc::IPV6_RECVERR),
         false => (libc::IPPROTO_IP, libc::IP_RECVERR),
     };
-    let (fd, on) = (socket.as_fd().as_raw_fd(), 1_i32);
+    let fd = socket.as_fd().as_raw_fd();
+    let on = 1_i32;
     // SAFETY: the option's value is one int, which the call only reads.
     check(unsafe { libc::setsockopt(fd, level, option, (&raw const on).cast(), 4) }).map(drop)
 }
@@ -75,7 +76,8 @@ impl Echo {
             [&[request, 0, 0, 0, 0, 0][..], &sequence.to_be_bytes(), &vec![0; size]].concat();
         let sum = checksum(&message);
         message[2..4].copy_from_slice(&sum);
-        let (until, mut buffer) = (Instant::now() + patience, [0; 128]);
+        let until = Instant::now() + patience;
+        let mut buffer = [0; 128];
         self.socket.send(&message)?;
         while let Some(left) =
             until.checked_duration_since(Instant::now()).filter(|left| !left.is_zero())

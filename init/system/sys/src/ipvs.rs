@@ -238,7 +238,8 @@ impl Ipvs {
             let address = unpadded(find(service, 3)?, ipv6)?;
             Some(Match::Port(protocol.try_into().ok()?, SocketAddr::new(address, port)))
         };
-        let (mut all, request) = (Vec::new(), message(Command::GetServices, &[]));
+        let mut all = Vec::new();
+        let request = message(Command::GetServices, &[]);
         self.socket.dump(self.family, &request, |payload| all.extend(read(payload)))?;
         Ok(all)
     }
@@ -249,8 +250,9 @@ impl Ipvs {
             let server = find(payload.get(HEADER..)?, DESTINATION)?;
             let address = unpadded(find(server, 1)?, service.is_ipv6())?;
             let port = u16::from_be_bytes(*find(server, 2)?.first_chunk()?);
-            let [active, inactive, sticky] =
-                [number(server, 7)?, number(server, 8)?, number(server, 9)?];
+            let active = number(server, 7)?;
+            let inactive = number(server, 8)?;
+            let sticky = number(server, 9)?;
             Some(Load { address: SocketAddr::new(address, port), active, inactive, sticky })
         };
         let mut all = Vec::new();
@@ -302,7 +304,8 @@ pub fn multicast(link: u32, port: u16) -> Result<UdpSocket> {
     let flags = SocketFlags::CLOEXEC | SocketFlags::NONBLOCK;
     let socket = rustix::net::socket_with(AddressFamily::INET, SocketType::DGRAM, flags, None)?;
     let index = i32::try_from(link).map_err(Error::other)?;
-    let (fd, value) = (socket.as_raw_fd(), (&raw const index).cast());
+    let fd = socket.as_raw_fd();
+    let value = (&raw const index).cast();
     // SAFETY: the option's value is one int, which the call only reads.
     crate::check(unsafe {
         libc::setsockopt(fd, libc::SOL_SOCKET, libc::SO_BINDTOIFINDEX, value, 4)

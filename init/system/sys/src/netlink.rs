@@ -187,7 +187,8 @@ impl Route {
                 datagram.extend(self.frame(request.kind, request.flags | ack, &request.payload)?);
             }
             self.transmit(&datagram)?;
-            let (last, count) = (self.sequence, self.sequence.wrapping_sub(before));
+            let last = self.sequence;
+            let count = self.sequence.wrapping_sub(before);
             let mut done = false;
             while !done {
                 for answer in self.receive(count)? {
@@ -208,7 +209,8 @@ impl Route {
     /// Sends requests in one datagram, as nftables wants a transaction. The kernel acknowledges
     /// neither the first nor the last. Returns the first error.
     pub(crate) fn transaction(&mut self, requests: &[Request]) -> Result<()> {
-        let (before, mut datagram) = (self.sequence, Vec::new());
+        let before = self.sequence;
+        let mut datagram = Vec::new();
         for (at, Request { kind, flags, payload }) in requests.iter().enumerate() {
             let ack = if at + 2 == requests.len() { NLM_F_ACK } else { 0 };
             datagram.extend(self.frame(*kind, flags | ack, payload)?);

@@ -58,7 +58,8 @@ impl Group {
     /// the last batch may exceed that number.
     #[must_use]
     pub fn take(&self, most: usize) -> Vec<Logged> {
-        let (mut all, mut buffer) = (Vec::new(), [0; 16 << 10]);
+        let mut all = Vec::new();
+        let mut buffer = [0; 16 << 10];
         while all.len() < most {
             match self.0.receive(&mut buffer) {
                 Ok(length) => {

@@ -71,7 +71,8 @@ impl Ready {
     pub fn iter(&self) -> impl Iterator<Item = Wake> + '_ {
         self.events[..self.len].iter().map(|event| {
             // Copies, because the kernel's structure is packed.
-            let (flags, data) = (event.flags, event.data);
+            let flags = event.flags;
+            let data = event.data;
             Wake {
                 key: data.u64(),
                 read: flags.intersects(EventFlags::IN | EventFlags::PRI),
@@ -120,7 +121,8 @@ impl Poller {
     /// Waits until a source is ready, or for `timeout` (`None`: for ever). A signal does not end the
     /// wait, so no event means that the time has passed.
     pub fn wait(&self, ready: &mut Ready, timeout: Option<Duration>) -> Result<()> {
-        let (began, mut left) = (timeout.map(|_| Instant::now()), timeout);
+        let began = timeout.map(|_| Instant::now());
+        let mut left = timeout;
         ready.len = 0;
         ready.len = loop {
             match epoll::wait(&self.fd, &mut ready.events[..], left.map(timespec).as_ref()) {

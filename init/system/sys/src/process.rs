@@ -243,7 +243,8 @@ impl Spawn<'_> {
         if let Err(error) = self.prepare(prepared) {
             return error;
         }
-        let (arguments, environment) = (prepared.arguments.as_ptr(), prepared.environment.as_ptr());
+        let arguments = prepared.arguments.as_ptr();
+        let environment = prepared.environment.as_ptr();
         // SAFETY: all strings are NUL-terminated and the arrays end with a null pointer.
         unsafe { libc::execve(prepared.program.as_ptr(), arguments, environment) };
         Error::last_os_error()

@@ -114,7 +114,8 @@ impl Root {
     /// directories. Refuses a writable path that is not absolute, is the root itself, or contains
     /// `..`.
     pub(crate) fn prepare(&self, (user, group): (u32, u32)) -> Result<Prepared> {
-        let (writable, room) = (self.writable.iter(), self.room);
+        let writable = self.writable.iter();
+        let room = self.room;
         let writable = writable.map(|path| self.inside(path));
         let own_program = match &self.own_program {
             Some(path) => Some((c_path(&std::env::current_exe()?)?, self.inside(path)?)),

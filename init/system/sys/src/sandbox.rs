@@ -24,7 +24,8 @@ struct PathBeneath {
 
 fn allow(ruleset: &OwnedFd, path: &OwnedFd, rights: u64) -> Result<()> {
     let rule = PathBeneath { allowed: rights, parent: path.as_raw_fd() };
-    let (ruleset, kind) = (ruleset.as_raw_fd(), RULE_PATH_BENEATH);
+    let ruleset = ruleset.as_raw_fd();
+    let kind = RULE_PATH_BENEATH;
     // SAFETY: `rule` is a valid landlock_path_beneath_attr for the call.
     match unsafe { libc::syscall(libc::SYS_landlock_add_rule, ruleset, kind, &raw const rule, 0) } {
         0 => Ok(()),
@@ -38,7 +39,8 @@ fn allow(ruleset: &OwnedFd, path: &OwnedFd, rights: u64) -> Result<()> {
 /// modes and capabilities protect the files as well.
 pub(crate) fn forget_files(program: &OwnedFd, readable: Option<&OwnedFd>) -> Result<()> {
     let rights = RIGHTS;
-    let (create, size) = (libc::SYS_landlock_create_ruleset, size_of::<u64>());
+    let create = libc::SYS_landlock_create_ruleset;
+    let size = size_of::<u64>();
     // SAFETY: the attribute is one u64 of rights, as the first version has it.
     let ruleset = unsafe { libc::syscall(create, &raw const rights, size, 0) };
     let Some(ruleset) = i32::try_from(ruleset).ok().filter(|fd| *fd >= 0) else {

@@ -32,7 +32,8 @@ impl Filter {
             len: u16::try_from(self.0.len()).map_err(|_| Error::from_raw_os_error(libc::EINVAL))?,
             filter: self.0.as_ptr().cast_mut(),
         };
-        let (set, mode) = (libc::PR_SET_SECCOMP, libc::SECCOMP_MODE_FILTER);
+        let set = libc::PR_SET_SECCOMP;
+        let mode = libc::SECCOMP_MODE_FILTER;
         // SAFETY: `program` names as many instructions as there are, and the kernel copies them.
         check(unsafe { libc::prctl(set, mode, &raw const program) })?;
         Ok(())

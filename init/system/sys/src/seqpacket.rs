@@ -178,7 +178,8 @@ mod tests {
             theirs.send(b"last", None).unwrap();
             ours
         };
-        let (ours, mut buffer) = (closed(), [0; 8]);
+        let ours = closed();
+        let mut buffer = [0; 8];
         assert_eq!(ours.receive_waiting(&mut buffer).unwrap().len, 4);
         assert_eq!(ours.receive_waiting(&mut buffer).unwrap().len, 0);
         // A forked child of another test may hold the other end for a moment.

@@ -186,7 +186,8 @@ mod tests {
     fn request_right_after_an_answer_is_awaited_until_its_own_answer() {
         let listener = TcpListener::bind("127.0.0.1:0").unwrap();
         let address = listener.local_addr().unwrap();
-        let (client, server) = (TcpStream::connect(address).unwrap(), listener.accept().unwrap().0);
+        let client = TcpStream::connect(address).unwrap();
+        let server = listener.accept().unwrap().0;
         let pass = |mut from: &TcpStream, mut to: &TcpStream| {
             from.write_all(b"x").and_then(|()| to.read_exact(&mut [0])).unwrap();
         };

@@ -60,7 +60,8 @@ fn doing(thread: &str) -> Option<Doing> {
     let read = |name: &str| fs::read_to_string(format!("/proc/{thread}/task/{thread}/{name}")).ok();
     let stat = read("stat")?;
     let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace();
-    let (state, flags) = (fields.next()?, fields.nth(5)?.parse::<u32>().ok()?);
+    let state = fields.next()?;
+    let flags = fields.nth(5)?.parse::<u32>().ok()?;
     Some(match state {
         _ if flags & EXITING != 0 => Doing::Exits,
         "R" => Doing::Runs,
@@ -98,7 +99,8 @@ mod tests {
             sender.send(rustix::thread::gettid().as_raw_nonzero().to_string()).unwrap();
             work();
         });
-        let (thread, end) = (receiver.recv().unwrap(), Instant::now() + Duration::from_secs(10));
+        let thread = receiver.recv().unwrap();
+        let end = Instant::now() + Duration::from_secs(10);
         while doing(&thread) != Some(expected) {
             assert!(Instant::now() < end, "{:?}, not {expected:?}", doing(&thread));
             std::thread::yield_now();
@@ -108,7 +110,8 @@ mod tests {
     #[test]
     fn waiting_for_a_lock_differs_from_waiting_for_data_or_time() {
         let lock = Arc::new(Mutex::new(()));
-        let (other, _held) = (Arc::clone(&lock), lock.lock());
+        let other = Arc::clone(&lock);
+        let _held = lock.lock();
         shows(Doing::Locked, move || drop(other.lock()));
         let (mut reader, _writer) = std::io::pipe().unwrap();
         shows(Doing::Polls, move || drop(reader.read(&mut [0])));

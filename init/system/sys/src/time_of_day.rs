@@ -29,7 +29,10 @@ pub fn step(micros: i64) -> Result<()> {
 
 /// Adds microseconds gradually, at [`SLEW_PPM`]. Replaces a correction that is under way.
 pub fn slew(micros: i64) -> Result<()> {
-    adjust(|request| (request.modes, request.offset) = (libc::ADJ_OFFSET_SINGLESHOT, micros))
+    adjust(|request| {
+        request.modes = libc::ADJ_OFFSET_SINGLESHOT;
+        request.offset = micros;
+    })
 }
 
 /// Clears `STA_UNSYNC`. The kernel then copies the time to the hardware clock, as UTC: within a

@@ -82,7 +82,8 @@ impl VethPair {
         add_pair(&mut route)?;
         // The plug must send nothing of its own, unlike a host.
         std::fs::write("/proc/sys/net/ipv6/conf/plug/disable_ipv6", "1")?;
-        let (nic, plug) = (index(PORT)?, index(PLUG)?);
+        let nic = index(PORT)?;
+        let plug = index(PLUG)?;
         for end in [plug, nic] {
             route.request(link::SET, 0, &link::up(end))?;
         }

@@ -58,7 +58,8 @@ pub async fn send(
     };
     let exchange = async {
         let response = sender.send_request(request.map(|body| Full::new(body.into()))).await?;
-        let ((head, incoming), mut body) = (response.into_parts(), Vec::new());
+        let (head, incoming) = response.into_parts();
+        let mut body = Vec::new();
         let end = read(incoming, &mut body, limit).await;
         Ok(Response { head, body, end })
     };

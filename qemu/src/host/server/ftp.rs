@@ -63,7 +63,8 @@ impl Session {
 
     pub(super) fn close_data(&mut self, host: &mut Host) {
         self.data.take().into_iter().for_each(|data| host.remove(data));
-        (self.target, self.transfer) = (None, Transfer::None);
+        self.target = None;
+        self.transfer = Transfer::None;
     }
 
     fn reply(&mut self, host: &mut Host, own: SocketAddr, line: &str, file: &str) -> String {

@@ -33,7 +33,8 @@ pub(super) struct SwitchPort {
 
 impl Fabric {
     pub(crate) fn add_switch(&mut self, name: &str) -> SwitchId {
-        let (table, ports) = (Switch::default(), Vec::new());
+        let table = Switch::default();
+        let ports = Vec::new();
         self.switches.push(Center { name: name.into(), table, ports });
         SwitchId(self.switches.len() - 1)
     }
@@ -106,9 +107,11 @@ impl Fabric {
             Forward::To(there) => vec![ports[there]],
             Forward::Flood => [&ports[..entry.port], &ports[entry.port + 1..]].concat(),
         };
-        let (name, from) = (Arc::clone(name), Arc::clone(&self.cables[at].ends[1 - end].name));
+        let name = Arc::clone(name);
+        let from = Arc::clone(&self.cables[at].ends[1 - end].name);
         for (cable, end, vlan) in targets {
-            let (to, frame) = (&self.cables[cable].ends[1 - end].name, vlan::tagged(&frame, vlan));
+            let to = &self.cables[cable].ends[1 - end].name;
+            let frame = vlan::tagged(&frame, vlan);
             if self.parts.iter().any(|part| part.stops(&name, &from, to)) {
                 self.cables[cable].swallow(now, end, &frame);
             } else {

@@ -237,7 +237,8 @@ fn the_same_seed_harms_the_same_frames() {
 fn trunks() -> (Fabric, [Plug; 3]) {
     let mut fabric = Fabric::new(Clock::start(), 1, [VIP.into()]);
     let trunk = [(Some(53), fabric.add_switch("lan")), (Some(54), fabric.add_switch("lan2"))];
-    let (tagged, untagged) = (Socket::Trunk(&trunk), Socket::Switch(trunk[0].1));
+    let tagged = Socket::Trunk(&trunk);
+    let untagged = Socket::Switch(trunk[0].1);
     let plugs = [("node1", tagged), ("node2", tagged), ("host", untagged)].map(|(name, socket)| {
         let ends = [(name, Socket::Outside), ("switch", socket)];
         let plugs = fabric.add_cable(&format!("lan-{name}"), Medium::Ethernet, ends, None);

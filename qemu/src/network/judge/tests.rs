@@ -139,7 +139,8 @@ fn only_two_owners_at_once_overlap() {
     for (what, runs, expected) in cases {
         let found = overlaps(&record(&runs));
         let found = found.iter().map(|one| {
-            let (from, until) = (one.from.as_millis(), one.until.as_millis());
+            let from = one.from.as_millis();
+            let until = one.until.as_millis();
             (&*one.old, &*one.new, from, until)
         });
         assert_eq!(found.collect::<Vec<_>>(), expected, "{what}");

@@ -123,7 +123,8 @@ impl fmt::Display for Report {
             "nodes", "keepalive", "fresh beat", "copy", "tick, sending", "forged", "replayed"
         )?;
         for row in &self.rows {
-            let (calls, base) = (&row.calls, &self.smallest(row).calls);
+            let calls = &row.calls;
+            let base = &self.smallest(row).calls;
             writeln!(
                 f,
                 "{} {:>15} {:>6.1} {:>15} {:>7.1} {:>9.1}",
@@ -142,7 +143,8 @@ impl fmt::Display for Report {
             "nodes", "keepalive", "beats heard", "engine, µs", "of a processor", "allocations"
         )?;
         for row in &self.rows {
-            let (second, base) = (&row.second, &self.smallest(row).second);
+            let second = &row.second;
+            let base = &self.smallest(row).second;
             writeln!(
                 f,
                 "{} {:>11.0} {:>18} {:>13.3} % {:>11}",
@@ -170,7 +172,8 @@ impl fmt::Display for Report {
             "of 115200 baud"
         )?;
         for row in &self.rows {
-            let (ethernet, serial) = (&row.ethernet, &row.serial);
+            let ethernet = &row.ethernet;
+            let serial = &row.serial;
             writeln!(
                 f,
                 "{} {:>14} {:>15.3} % {:>14} {:>6.1} ms {:>4} ms {:>12.1} %",

@@ -70,7 +70,8 @@ impl Machine {
             LOOPBACK,
             Traffic::Heartbeats { ethertype: ETHERTYPE, group: GROUP_MAC.0, udp: None },
         )?;
-        let (poller, timer) = (Poller::new()?, Timer::new()?);
+        let poller = Poller::new()?;
+        let timer = Timer::new()?;
         poller.add(&socket, FRAME, Interest::Read)?;
         poller.add(&timer, TIMER, Interest::Read)?;
         Ok(Machine { node, boot, socket, poller, timer })
@@ -84,14 +85,16 @@ impl Machine {
             node.status().view.filter(|view| view.members.len() == nodes).map(|view| view.epoch)
         };
         self.run(SETTLE)?;
-        let (first, before) = (epoch(&self.node), processor_time()?);
+        let first = epoch(&self.node);
+        let before = processor_time()?;
         self.run(SETTLE + WATCH)?;
         let share = 100.0 * (processor_time()? - before).div_duration_f64(WATCH);
         Ok((first.is_some() && first == epoch(&self.node)).then_some(share))
     }
 
     fn run(&mut self, until: Duration) -> Result<()> {
-        let (mut ready, mut frame) = (Ready::new(), [0; limits::PACKET]);
+        let mut ready = Ready::new();
+        let mut frame = [0; limits::PACKET];
         while self.now() < until {
             self.timer.arm(self.boot + self.node.poll_deadline())?;
             self.poller.wait(&mut ready, None)?;

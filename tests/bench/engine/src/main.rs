@@ -68,10 +68,8 @@ fn measure(nodes: usize, keepalive: Duration) -> Row {
         heard: per_second(Call::News) + per_second(Call::Copy),
         cost: [Call::News, Call::Copy, Call::Tick].map(cost).iter().sum(),
     };
-    let (ethernet, serial) = (
-        Beat::on_ethernet(largest(0), every(0), nodes),
-        Beat::on_serial(largest(world::SERIAL), every(world::SERIAL)),
-    );
+    let ethernet = Beat::on_ethernet(largest(0), every(0), nodes);
+    let serial = Beat::on_serial(largest(world::SERIAL), every(world::SERIAL));
     let [news, copy, tick] = [Call::News, Call::Copy, Call::Tick].map(middle);
     Row {
         nodes,

@@ -119,7 +119,8 @@ pub fn run(
 ) -> Result<impl Report> {
     hosts::obstacle().map_or(Ok(()), Err)?;
     let hardware = |options: &mut Options| {
-        (options.memory_mb, options.probe.every) = (768, Duration::from_millis(100));
+        options.memory_mb = 768;
+        options.probe.every = Duration::from_millis(100);
         options.probe.connect_only();
     };
     progress("images");
@@ -192,7 +193,8 @@ fn measure(pair: &dyn Manager, client: &Host, first: bool) -> Result<[u64; ROWS.
     commit(other)?;
     let lost = millis(start.elapsed());
 
-    let (start, booted) = (Instant::now(), lab.mark());
+    let start = Instant::now();
+    let booted = lab.mark();
     lab.power_on(other)?;
     pair.stands_by(other, booted)?;
     let joined = millis(start.elapsed());

@@ -67,7 +67,9 @@ struct Bench<'a> {
 pub fn run(times: usize, beat: Duration, mut report: impl FnMut(&str)) -> Result<impl Report> {
     hosts::obstacle().map_or(Ok(()), Err)?;
     let hardware = |options: &mut Options| {
-        (options.memory_mb, options.probe.every, options.probe.balanced) = (MEMORY_MB, ASKS, true);
+        options.memory_mb = MEMORY_MB;
+        options.probe.every = ASKS;
+        options.probe.balanced = true;
     };
     report("images");
     // The proportions of the profile `prompt`.
@@ -109,7 +111,8 @@ impl<'a> Bench<'a> {
     }
 
     fn measure(&self, times: usize, mut report: impl FnMut(&str)) -> Result<Side> {
-        let (lab, mut side) = (self.lab, Side::default());
+        let lab = self.lab;
+        let mut side = Side::default();
         report("boot");
         lab.power_on_all()?;
         lab.nodes().for_each(|node| (self.ready)(node, Mark::default()));
@@ -129,7 +132,8 @@ impl<'a> Bench<'a> {
     fn cut_and_heal(&self) -> Result<()> {
         steady(self.lab);
         let active = answered_by(self.lab, |_| true);
-        let (cable, before) = (format!("lan-{active}"), self.lab.mark());
+        let cable = format!("lan-{active}");
+        let before = self.lab.mark();
         self.lab.cut(&cable)?;
         answered_by(self.lab, |node| node != active);
         self.lab.heal(&cable)?;
@@ -170,7 +174,8 @@ impl fmt::Display for BalancerReport {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let title = format!("median of {}", self.kodo.survivors.len());
         writeln!(f, "{title:<48}{:>12}{:>8}{:>8}", "keepalived", "kodo", "ratio")?;
-        let (theirs, ours) = (self.keepalived.pause.median(), self.kodo.pause.median());
+        let theirs = self.keepalived.pause.median();
+        let ours = self.kodo.pause.median();
         writeln!(
             f,
             "{:<48}{theirs:>12}{ours:>8}{:>8.2}",

@@ -44,10 +44,12 @@ pub fn run(
     mut report: impl FnMut(&str),
 ) -> Result<impl Report> {
     hosts::obstacle().map_or(Ok(()), Err)?;
-    let (counter, mut all) = (Counter::new()?, Vec::new());
+    let counter = Counter::new()?;
+    let mut all = Vec::new();
     for pair in pairs.iter().map(|name| Pair::named(name)) {
         let hardware = |options: &mut Options| {
-            (options.memory_mb, options.probe.every) = (pair.memory_mb, Duration::from_millis(100));
+            options.memory_mb = pair.memory_mb;
+            options.probe.every = Duration::from_millis(100);
             options.probe.balanced = pair.has_two_lans;
             counter.attach(options);
             options.qemu_args.extend(["-smp".to_owned(), pair.processors.to_string()]);
@@ -83,8 +85,8 @@ pub fn run(
             } else if side == "tuned" && !pair.can_be_tuned {
                 continue;
             } else {
-                let (mut peer, mut options) =
-                    ((pair.peer)(pair.cluster, pair.beat)?, Options::default());
+                let mut peer = (pair.peer)(pair.cluster, pair.beat)?;
+                let mut options = Options::default();
                 peer.nodes
                     .values_mut()
                     .filter(|_| side == "tuned")
@@ -126,12 +128,14 @@ impl Run<'_> {
         steady(lab);
         // For the last modules, and for the extra heartbeats of a boot.
         sleep(WINDOW);
-        let (active, begun) = (answered_by(lab, |_| true), lab.now());
+        let active = answered_by(lab, |_| true);
+        let begun = lab.now();
         let pid = lab.machine(&active)?.pid.ok_or("the machine is off")?;
         let ask = |request| profile::ask(&client, &active, request);
         lab.hold_questions(true);
         let count = |work: &dyn Fn() -> Result<f64>| -> Result<(Counts, f64, f64)> {
-            let (before, start) = (self.counter.read(pid)?, Instant::now());
+            let before = self.counter.read(pid)?;
+            let start = Instant::now();
             let units = work()?;
             let seconds = start.elapsed().as_secs_f64();
             Ok((profile::between(&before, &self.counter.read(pid)?), seconds, units))

@@ -30,7 +30,8 @@ impl Debian {
         target: &Path,
         mut options: Options,
     ) -> Result<Debian> {
-        let (sources, disk) = (Path::new(SOURCES), target.join("debian.img"));
+        let sources = Path::new(SOURCES);
+        let disk = target.join("debian.img");
         if !disk.exists() && !Command::new(sources.join("install")).arg(&disk).status()?.success() {
             return Err("Debian could not be installed".into());
         }

@@ -138,7 +138,8 @@ impl<'a> Site<'a> {
         Workload::Page(url).run(client, PAGES, 2)?;
         story.settled();
         let (active, standby) = story.roles(START);
-        let (fault, start) = (lab.mark(), Instant::now());
+        let fault = lab.mark();
+        let start = Instant::now();
         lab.power_off(&active)?;
         await_page(lab, client, url)?;
         let seconds = start.elapsed().as_secs_f64();

@@ -59,8 +59,8 @@ impl Counter {
 
     /// The instructions of each block so far, in the machine with this process id.
     pub(super) fn read(&self, pid: u32) -> Result<Vec<u8>> {
-        let (mut file, mut all) =
-            (BufReader::new(File::open(self.0.path().join(pid.to_string()))?), Vec::new());
+        let mut file = BufReader::new(File::open(self.0.path().join(pid.to_string()))?);
+        let mut all = Vec::new();
         while (&mut file).take(RECORD as u64 * 4096).read_to_end(&mut all)? > 0
             && !all.ends_with(&[0; RECORD])
         {}
@@ -75,7 +75,8 @@ const PROCESSORS: usize = 4;
 /// The instructions between two results of [`Counter::read`].
 pub(super) fn between(before: &[u8], after: &[u8]) -> Counts {
     let field = |record: &[u8], n: usize| u64::from_le_bytes(record.as_chunks().0[n]);
-    let (mut counts, mut before) = (Counts::new(), before.chunks(RECORD));
+    let mut counts = Counts::new();
+    let mut before = before.chunks(RECORD);
     for record in after.chunks(RECORD) {
         let old = before.next();
         for processor in 0..PROCESSORS {
@@ -126,8 +127,10 @@ impl<'a> Meter<'a> {
 
     /// The instructions for each of the units that the work returns.
     pub(super) fn count(&self, work: impl FnOnce() -> Result<f64>) -> Result<Counts> {
-        let (before, start) = (self.counter.read(self.pid)?, Instant::now());
-        let (units, seconds) = (work()?, start.elapsed().as_secs_f64());
+        let before = self.counter.read(self.pid)?;
+        let start = Instant::now();
+        let units = work()?;
+        let seconds = start.elapsed().as_secs_f64();
         let mut counts = between(&before, &self.counter.read(self.pid)?);
         self.idle
             .iter()
@@ -181,7 +184,8 @@ fn hex(text: &str) -> Option<u64> {
 fn functions(map: PathBuf) -> Symbols {
     let function = |line: &str| {
         let mut words = line.split_whitespace();
-        let (address, name) = (hex(words.next()?)?, Vec::from_iter(words.skip(3)).join(" "));
+        let address = hex(words.next()?)?;
+        let name = Vec::from_iter(words.skip(3)).join(" ");
         let bare = name
             .rsplit_once("::h")
             .filter(|parts| parts.1.len() >= 16)
@@ -194,7 +198,9 @@ fn functions(map: PathBuf) -> Symbols {
 impl Layout {
     /// Parses what a guest has sent. `target` has its compiled programs.
     pub(super) fn parse(text: &str, target: &Path) -> Layout {
-        let (mut layout, mut process, mut first) = (Layout::default(), "", ("", 0));
+        let mut layout = Layout::default();
+        let mut process = "";
+        let mut first = ("", 0);
         for line in text.lines() {
             let words = Vec::from_iter(line.split_whitespace());
             let range = words
@@ -205,7 +211,8 @@ impl Layout {
                 (Some((start, end)), [_, access, .., file]) => {
                     first = if first.0 == *file { first } else { (file, start) };
                     if access.contains('x') {
-                        let (process, file) = (process.into(), file.rsplit('/').take(1).collect());
+                        let process = process.into();
+                        let file = file.rsplit('/').take(1).collect();
                         layout.code.insert(start, Mapping { end, base: first.1, process, file });
                     }
                 }

@@ -38,11 +38,13 @@ struct RatesReport(Vec<Round>);
 pub fn run(rounds: usize, time: Duration, mut report: impl FnMut(&str)) -> Result<impl Report> {
     hosts::obstacle().map_or(Ok(()), Err)?;
     let hardware = |options: &mut Options| {
-        (options.memory_mb, options.probe.every, options.probe.balanced) =
-            (balancer::MEMORY_MB, ASKS, true);
+        options.memory_mb = balancer::MEMORY_MB;
+        options.probe.every = ASKS;
+        options.probe.balanced = true;
     };
     let cluster = DIRECTORS.with(balancer::CLUSTER);
-    let (peer, mut all) = (image::directors(cluster, Duration::from_millis(100))?, Vec::new());
+    let peer = image::directors(cluster, Duration::from_millis(100))?;
+    let mut all = Vec::new();
     for round in 1..=rounds {
         report(&format!("round {round} of {rounds}"));
         // A story raises this thread's priority. It comes first, so that all pairs run with that.
@@ -52,7 +54,8 @@ pub fn run(rounds: usize, time: Duration, mut report: impl FnMut(&str)) -> Resul
             hardware(&mut options);
             measure(&Lab::with(peer.clone(), options)?, time)
         };
-        let (keepalived, kodo) = (theirs()?, measure(&story.lab, time)?);
+        let keepalived = theirs()?;
+        let kodo = measure(&story.lab, time)?;
         story.measured();
         all.push(Round { keepalived, kodo, keepalived_again: theirs()? });
     }

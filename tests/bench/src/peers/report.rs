@@ -90,7 +90,8 @@ impl PeersReport {
             "what fails", peer.name, "failed", kodo.name, "failed", "ratio", "aim"
         )?;
         for (n, Row { what, aim, .. }) in self.measured() {
-            let (theirs, ours) = (peer.outages(n), kodo.outages(n));
+            let theirs = peer.outages(n);
+            let ours = kodo.outages(n);
             let ratio = peer.shown(n, format!("{:.2}", ours.share(&theirs)));
             writeln!(
                 f,

@@ -55,13 +55,15 @@ fn transfer(command: &mut Command) -> std::io::Result<f64> {
 /// Measures all transfers. `target` has the node's compiled programs, and gets a Debian.
 pub fn run(target: &Path, mut progress: impl FnMut(&str)) -> Result<impl Report> {
     hosts::obstacle().map_or(Ok(()), Err)?;
-    let (counter, home) = (Counter::new()?, tempfile::tempdir()?);
+    let counter = Counter::new()?;
+    let home = tempfile::tempdir()?;
     let mut data = vec![0; usize::from(MEGABYTES) << 20];
     std::fs::File::open("/dev/urandom")?.read_exact(&mut data)?;
     std::fs::create_dir(home.path().join("site"))?;
     std::fs::write(home.path().join("site/random"), data)?;
     let hardware = |options: &mut Options| {
-        (options.memory_mb, options.state_mb) = (512, 128);
+        options.memory_mb = 512;
+        options.state_mb = 128;
         options.probe.connect_only();
         counter.attach(options);
     };
@@ -75,7 +77,8 @@ pub fn run(target: &Path, mut progress: impl FnMut(&str)) -> Result<impl Report>
     let mut options = Options::default();
     hardware(&mut options);
     let [received, sent] = ssh(&counter, home.path(), target, options)?;
-    let (layout, unknown) = (Layout::parse(&layout, target), Layout::default());
+    let layout = Layout::parse(&layout, target);
+    let unknown = Layout::default();
     let rows = [
         ("a deploy", received, deploy, &layout),
         ("an export", sent, export, &layout),
@@ -171,7 +174,8 @@ fn ssh(counter: &Counter, home: &Path, target: &Path, options: Options) -> Resul
         target,
         options,
     )?;
-    let (lab, booted) = (&debian.0, debian.0.mark());
+    let lab = &debian.0;
+    let booted = debian.0.mark();
     let client = Host::join(lab, "lan", "operator", &["192.168.0.50/24"]);
     lab.power_on("node1")?;
     debian.answered("node1", booted)?;

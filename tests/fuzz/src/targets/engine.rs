@@ -125,7 +125,8 @@ fn run_witness(bytes: &[u8]) {
     match codec.heard(&signed) {
         Ok(answer) => {
             assert_eq!(codec.heard(&codec.answer(&answer)), Ok(answer));
-            let (mut client, now) = (client(answer.node), Now::from_secs(1));
+            let mut client = client(answer.node);
+            let now = Now::from_secs(1);
             client.ask(now, NodeSet::only(answer.node));
             if let Ok(heard) = client.hear(now, &signed) {
                 assert!(answer.seq == 1 && answer.boot == BOOT.0);

@@ -78,10 +78,12 @@ fn check_packet(bytes: &[u8]) {
         }
         Packet::Datagram(datagram) => {
             assert!(datagram.data.len() < bytes.len());
-            let (source, destination) = (datagram.source, datagram.destination);
+            let source = datagram.source;
+            let destination = datagram.destination;
             assert_eq!(source.is_ipv4(), destination.is_ipv4());
             if datagram.data.len() <= limits::DATAGRAM {
-                let (macs, ips) = ((NEAR, FAR), (source, destination));
+                let macs = (NEAR, FAR);
+                let ips = (source, destination);
                 let again = packet::datagram(macs, ips, datagram.ports, datagram.data)
                     .expect("its length is fine");
                 let parsed = packet::parse(&again).expect("we accept what we send");
@@ -120,7 +122,8 @@ fn repair_ipv6(body: &mut [u8]) {
     let Ok(mut ip) = Ipv6Packet::new_checked(body) else {
         return;
     };
-    let (from, to) = (ip.src_addr(), ip.dst_addr());
+    let from = ip.src_addr();
+    let to = ip.dst_addr();
     if let Ok(mut icmp) = Icmpv6Packet::new_checked(ip.payload_mut()) {
         icmp.fill_checksum(&from, &to);
     }

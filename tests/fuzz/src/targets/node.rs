@@ -166,7 +166,8 @@ impl World {
                 let Some(mut message) = self.sides[at].arriving.pop_front() else {
                     return;
                 };
-                let (place, by) = (usize::from(program.byte()), program.byte());
+                let place = usize::from(program.byte());
+                let by = program.byte();
                 let config = super::engine::config();
                 match &mut message {
                     Message::Packet(_, frame) if opcode == 8 => {
@@ -207,7 +208,8 @@ impl World {
     /// The disk is found, with the table that was written last in a slot, intact or damaged. Or it
     /// completes a write, or disappears.
     fn disk(&mut self, at: usize, program: &mut Program<'_>) {
-        let (what, byte) = (program.byte(), program.byte());
+        let what = program.byte();
+        let byte = program.byte();
         let (serial, mut table) = self.sides[at].table.clone();
         match what % 5 {
             0 => self.input(at, Input::StateGone),
@@ -246,7 +248,8 @@ impl World {
 
     fn operator(&mut self, at: usize, program: &mut Program<'_>) {
         let operator = heapless::String::try_from("fuzz").expect("short");
-        let (what, which) = (program.byte(), program.byte());
+        let what = program.byte();
+        let which = program.byte();
         let node = NodeId(which % 3);
         let group = GroupId(which / 3 % 2);
         let command = match what % 11 {
@@ -405,7 +408,8 @@ impl World {
     fn spawned(&mut self, at: usize) {
         let (last, times) = &mut self.sides[at].spawned;
         if *last != self.now {
-            (*last, *times) = (self.now, 0);
+            *last = self.now;
+            *times = 0;
         }
         *times += 1;
         assert!(*times <= STARTS, "a service is started over and over, without any pause");

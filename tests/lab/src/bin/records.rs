@@ -120,7 +120,8 @@ fn fill(mebibytes: u32) -> io::Result<File> {
 fn rate() -> io::Result<u64> {
     const SECONDS: u64 = 3;
     let file = fill(1)?;
-    let (start, mut written) = (Instant::now(), 0);
+    let start = Instant::now();
+    let mut written = 0;
     while start.elapsed() < Duration::from_secs(SECONDS) {
         file.write_all_at(&[2; 4096], written % 256 * 4096)?;
         file.sync_data()?;
@@ -135,9 +136,12 @@ fn overwrite(is_random: bool) -> io::Result<String> {
     const PAGES: u64 = 256 << 8;
     static WRITTEN: AtomicU64 = AtomicU64::new(0);
     let file = OpenOptions::new().write(true).open("/data/ballast")?;
-    let (start, mut written, mut longest) = (Instant::now(), 0, Duration::ZERO);
+    let start = Instant::now();
+    let mut written = 0;
+    let mut longest = Duration::ZERO;
     while start.elapsed() < Duration::from_secs(SECONDS) {
-        let (began, number) = (Instant::now(), WRITTEN.fetch_add(1, Ordering::Relaxed));
+        let began = Instant::now();
+        let number = WRITTEN.fetch_add(1, Ordering::Relaxed);
         let page =
             if is_random { number.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 40 } else { number };
         file.write_all_at(&[2; 4096], page % PAGES * 4096)?;

@@ -234,10 +234,13 @@ fn kernel() -> Vec<Attempt> {
     let mut parameters = [0_u32; 30];
     let parameters = parameters.as_mut_ptr();
     let own = std::process::id();
-    let (mut copy, secret) = ([0_u8; 4], *b"word");
+    let mut copy = [0_u8; 4];
+    let secret = *b"word";
     let part = |at: *const u8| libc::iovec { iov_base: at.cast_mut().cast(), iov_len: 4 };
-    let (to, from) = (part(copy.as_mut_ptr()), part(secret.as_ptr()));
-    let (to, from) = (&raw const to, &raw const from);
+    let to = part(copy.as_mut_ptr());
+    let from = part(secret.as_ptr());
+    let to = &raw const to;
+    let from = &raw const from;
     let old: i32;
     // SAFETY: every pointer is to memory of the size that its call writes or reads; number 20
     // of the 32-bit calls is getpid, which takes none.
@@ -307,7 +310,8 @@ fn devices() -> Vec<Attempt> {
         all.push(writes(&format!("/proc/{name}")));
     }
     // The machine's memory, through a device node that the service creates itself.
-    let (device, mode) = ("/tmp/rogue-mem", Mode::from_raw_mode(0o600));
+    let device = "/tmp/rogue-mem";
+    let mode = Mode::from_raw_mode(0o600);
     let made = mknodat(CWD, device, FileType::CharacterDevice, mode, makedev(1, 1));
     if made.is_ok() {
         // The attempt only tests whether the creation is possible.

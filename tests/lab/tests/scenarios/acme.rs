@@ -57,10 +57,8 @@ fn certificates_are_issued_renewed_and_kept() {
     assert_eq!(authority.orders(), 2, "a renewal");
 
     let (active, standby) = story.roles(SOON);
-    let (file, text) = (
-        format!("{}.new", story.cluster_file()),
-        fs::read_to_string(story.cluster_file()).expect("the file"),
-    );
+    let file = format!("{}.new", story.cluster_file());
+    let text = fs::read_to_string(story.cluster_file()).expect("the file");
     fs::write(&file, text.replace("[\"shop.test\"]", "[\"shop.test\", \"www.shop.test\"]"))
         .expect("written");
     // The order must not be over before the command is.
@@ -89,10 +87,9 @@ fn certificates_are_issued_renewed_and_kept() {
 fn renews_under_load(story: &Story, authority: &Authority) {
     let (report, results) = mpsc::channel();
     let clients = ["--http1.1", "--http2", "-HConnection:close"].map(|manner| {
-        let (report, mut curl) = (
-            report.clone(),
-            curl(&format!("-m20 --fail-early --rate 5/s {manner} https://192.168.0.33/?[1-10]")),
-        );
+        let report = report.clone();
+        let mut curl =
+            curl(&format!("-m20 --fail-early --rate 5/s {manner} https://192.168.0.33/?[1-10]"));
         Running::on(&authority.host, move || {
             report.send(curl.output().expect("curl")).expect("a receiver");
         })
@@ -153,7 +150,8 @@ fn steal(site: &Site, authority: &Authority) -> String {
     assert!(
         Command::new("openssl").args(words).current_dir(keys).status().expect("openssl").success()
     );
-    let (text, end) = (String::from_utf8_lossy(&state), "-----END CERTIFICATE-----\n");
+    let text = String::from_utf8_lossy(&state);
+    let end = "-----END CERTIFICATE-----\n";
     text[text.find("-----BEGIN").expect("a certificate")..text.find(end).expect("its end")]
         .to_owned()
         + end

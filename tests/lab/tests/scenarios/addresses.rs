@@ -35,7 +35,8 @@ fn arp_flood_displaces_no_heartbeat() {
     let mut recorded = heartbeats(&story, &format!("lan-{standby}"), story.began()).into_iter();
     let (_, replay) = recorded.rfind(|(from, _)| *from == standby).expect("a heartbeat");
     let rejected: u64 = REJECTED.iter().map(|name| counter(&story, &active, name)).sum();
-    let (before, request) = (story.now(), arp_request([192, 168, 0, 200]));
+    let before = story.now();
+    let request = arp_request([192, 168, 0, 200]);
     for burst in 1..=BURSTS {
         // The frames wait in the NIC, and arrive together.
         story.lab.stall(&active).expect("stall");

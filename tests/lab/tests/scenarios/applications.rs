@@ -202,7 +202,8 @@ fn serves_a_browser_through_a_failover(story: &Story, example: &str) -> String {
 
 /// Waits until the node finds that the application does not work.
 fn notices_a_lost_database(story: &Story, example: &str, service: &str, command: &[&str]) {
-    let (active, before) = (story.serving(START), story.now());
+    let active = story.serving(START);
+    let before = story.now();
     succeeds(story, service, command);
     story.says(
         &active,
@@ -246,7 +247,8 @@ fn django_serves_a_browser_by_https() {
 /// Each of ten times more clients than the service has workers asks for two pages.
 fn survives_a_crowd(cluster: Cluster, service: &str, path: &str, memory_mb: u32) {
     let story = boot_with(cluster, memory_mb);
-    let (active, before) = (story.serving(START), story.now());
+    let active = story.serving(START);
+    let before = story.now();
     let line = story.says(&active, &format!("service {service} may use"), story.began(), START);
     let workers: usize = line.rsplit(' ').find_map(|word| word.parse().ok()).expect(&line);
     let url = format!("{}{path}?n=[1-{}]", Browser::new(&story).url, workers * 20);

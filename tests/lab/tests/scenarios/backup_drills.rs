@@ -94,7 +94,9 @@ fn five_backups_under_load_are_each_one_instant() {
     );
     story.has_backup(&active);
 
-    let (posted, is_over, began) = (AtomicU32::new(0), AtomicBool::new(false), story.now());
+    let posted = AtomicU32::new(0);
+    let is_over = AtomicBool::new(false);
+    let began = story.now();
     let port = story.port(&active);
     let backups = std::thread::scope(|scope| {
         let poster = scope.spawn(|| {
@@ -130,8 +132,9 @@ fn five_backups_under_load_are_each_one_instant() {
     for (verdict, (acknowledged, id)) in [0, 0, 0, 0, 7].into_iter().zip(backups) {
         let told = drill(&story, &operator, &id, &verdict.to_string());
         assert_eq!(told.code, verdict);
-        let (posts, rows, files) =
-            (numbers(&told, "post "), numbers(&told, "row "), numbers(&told, "file "));
+        let posts = numbers(&told, "post ");
+        let rows = numbers(&told, "row ");
+        let files = numbers(&told, "file ");
         assert!(posts.is_superset(&(1..=acknowledged).collect()), "{acknowledged}: {posts:?}");
         assert!(!rows.is_empty() && files.is_superset(&rows), "{rows:?} {files:?}");
     }

@@ -26,7 +26,8 @@ fn with_backup(changes: Variant) -> Cluster {
 /// Boots a pair whose repository is in `data`.
 fn boot(cluster: Cluster, volume_mb: u64, data: &TempDir, server: &[&str]) -> (Story, Repository) {
     let story = Story::dark_on(cluster, |machines| {
-        (machines.memory_mb, machines.volume_mb) = (MEMORY_MB + RESTIC_MB, volume_mb);
+        machines.memory_mb = MEMORY_MB + RESTIC_MB;
+        machines.volume_mb = volume_mb;
     });
     let repository = Repository::join(&story, data.path(), server);
     (story.up(), repository)
@@ -125,7 +126,8 @@ fn interrupted_backup_does_not_count_and_delays_nothing() {
     };
     keeps_records(&story, &active, 0, || {
         let kodo = stuck_backup(&story, &repository, &active, 0);
-        let (before, began) = (story.now(), Instant::now());
+        let before = story.now();
+        let began = Instant::now();
         story.kodo(&["move", "www", &other]);
         story.served_by(&other, SOON);
         println!("moved in {:?}", began.elapsed());
@@ -161,7 +163,8 @@ fn lasting_faults_reach_the_webhook_and_the_backup_is_made_up() {
     const EACH_MINUTE: (&str, &str) =
         ("\nschedule = \"0 0 29 2 *\"", "\nschedule = \"* * * * *\"\nkeep = [\"1 daily\"]");
     assert!(EACH_MINUTE.0.contains(LEAP_DAY));
-    let (data, cluster) = (directory(), with_backup(&[WEBHOOK, ("192.168.0.5", "192.168.0.4")]));
+    let data = directory();
+    let cluster = with_backup(&[WEBHOOK, ("192.168.0.5", "192.168.0.4")]);
     let (story, mut repository) = boot(cluster, 256, &data, &[]);
     let monitor = Monitor::join(&story);
     let (active, other) = story.roles(SOON);
@@ -213,7 +216,8 @@ fn lasting_faults_reach_the_webhook_and_the_backup_is_made_up() {
 #[ignore = "long"]
 fn full_volume_is_restored_through_a_power_cut_and_into_a_new_pair() {
     const MEBIBYTES: u32 = 100;
-    let (data, cluster) = (directory(), with_backup(&[]));
+    let data = directory();
+    let cluster = with_backup(&[]);
     let (story, mut repository) = boot(cluster, 128, &data, &[]);
     let (active, other) = story.roles(SOON);
     let kept = (story.writes(&active, 0..5), BTreeSet::from_iter(0..MEBIBYTES));
@@ -254,7 +258,8 @@ fn full_volume_is_restored_through_a_power_cut_and_into_a_new_pair() {
     drop(repository);
 
     let (story, _repository) = boot(cluster, 128, &data, &[]);
-    let (active, before) = (story.serving(SOON), count(&story));
+    let active = story.serving(SOON);
+    let before = count(&story);
     run(&story, "backup now", 1, "backups of an earlier volume");
     run(&story, "backup restore --yes", 0, "is running again");
     assert_eq!((story.records(&active), whole(&story, &active)), kept);
@@ -266,7 +271,8 @@ fn full_volume_is_restored_through_a_power_cut_and_into_a_new_pair() {
 #[test]
 #[ignore = "long"]
 fn xfs_is_restored_while_its_service_cannot_start() {
-    let (data, desk) = (directory(), directory());
+    let data = directory();
+    let desk = directory();
     let xfs = with_backup(&[("mount = ", "file_system = \"xfs\"\nmount = ")]);
     let (story, _repository) = boot(xfs, 512, &data, &[]);
     let active = story.serving(SOON);
@@ -295,7 +301,8 @@ fn archive(desk: &Path) -> String {
 #[ignore = "long"]
 fn second_backup_of_many_files_sends_little_and_memory_is_bounded() {
     const FILES: u32 = 100_000;
-    let (data, desk) = (directory(), directory());
+    let data = directory();
+    let desk = directory();
     for number in 0..FILES {
         let path = desk.path().join(format!("files/media/{}/{number}", number % 300));
         let content: Vec<u8> = (0..1342).flat_map(|_| fastrand::u64(..).to_ne_bytes()).collect();
@@ -309,7 +316,8 @@ fn second_backup_of_many_files_sends_little_and_memory_is_bounded() {
     story.has_backup(&active);
     run(&story, &format!("volume data import {archive} --yes"), 0, "is running again");
     let timed = |what: &str| {
-        let (before, began) = (repository.size(), Instant::now());
+        let before = repository.size();
+        let began = Instant::now();
         back_up(&story);
         println!("{what}: {} bytes in {:?}", repository.size() - before, began.elapsed());
         repository.size() - before

@@ -298,7 +298,9 @@ key = "6578616d706c6521207769746e657373206b657920666f7220746865206c6162""#;
     let file = cluster(&[("\"witness\"", "\"quorum\""), (WITNESS, ""), ("[[volume]]", VOTER)]);
     let releases = Releases::of(file);
     let story = &releases.story;
-    let [writer, other, voter] = ["node1", "node2", "node3"];
+    let writer = "node1";
+    let other = "node2";
+    let voter = "node3";
     let cut_power = || {
         story.nodes().iter().for_each(|node| story.lab.power_off(node).expect("power"));
     };
@@ -357,7 +359,8 @@ fn no_old_replica_serves_beside_the_previous_release() {
         ([true, true, true], [false, false]),
         ([true, false, true], [true, true]),
     ];
-    let (writer, other) = ("node1", "node2");
+    let writer = "node1";
+    let other = "node2";
     let mut kept = BTreeSet::new();
     for (base, (first, afterwards)) in (0..).step_by(10).zip(rounds) {
         run_witness(first[0]);

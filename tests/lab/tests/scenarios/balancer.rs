@@ -133,7 +133,8 @@ fn own_servers(options: &mut Options) {
         vips: [].into(),
         ports: [(80, Protocol::Http), (21, Protocol::Ftp)].into(),
     };
-    (options.servers, options.ftp) = (vec![server(21), server(22)], Some(vip(21)));
+    options.servers = vec![server(21), server(22)];
+    options.ftp = Some(vip(21));
 }
 
 /// A pair that is off, and a client on its outer LAN; `None` if the test must be skipped.
@@ -269,7 +270,8 @@ fn example_serves_curl_from_vsftpd_before_and_after_a_failover() {
         return;
     };
     let _servers = [("one", 21), ("two", 22)].map(|(name, number)| {
-        let (host, home) = (inner_host(&story, name, number), tempfile::tempdir().expect("a home"));
+        let host = inner_host(&story, name, number);
+        let home = tempfile::tempdir().expect("a home");
         std::fs::set_permissions(&home, PermissionsExt::from_mode(0o755)).expect("a mode");
         std::fs::write(home.path().join("name"), name).expect("a file");
         // vsftpd needs a file, also if all its settings are arguments.
@@ -394,10 +396,12 @@ impl Pair<'_> {
 
     fn tcp_server_dies(&self) {
         let dead = self.servers(7004, 1);
-        let (address, cable) = (address_of(&dead), format!("lan2-{dead}"));
+        let address = address_of(&dead);
+        let cable = format!("lan2-{dead}");
         let mut old = Echo::open(self.client, vip(7001), 2);
         old.sort_by_key(|connection| connection.server == dead);
-        let (other, before) = (old[0].server.clone(), self.story.now());
+        let other = old[0].server.clone();
+        let before = self.story.now();
         self.story.cut(&[&cable]);
         for node in [self.active, self.standby] {
             assert_ne!(reports(self.story, node, "weighted", address, "down")["reason"], "");

@@ -65,10 +65,8 @@ fn runs(site: &Site, image: &Path) {
     };
     until("a healthy node", || ask("status")["health"] == "healthy");
     let boot = kodo_qemu::Boot::read(&image.with_file_name("boot.json")).expect("a boot.json");
-    let (append, line) = (
-        boot.nodes["node1"].append.replace("kodo.node=node1 ", ""),
-        ask("net")["command_line"].to_string(),
-    );
+    let append = boot.nodes["node1"].append.replace("kodo.node=node1 ", "");
+    let line = ask("net")["command_line"].to_string();
     assert!(line.contains(&append), "{line}");
     let mut page = [0; kodo_sealed::slot::PAGE];
     fs::File::open(image)
@@ -87,7 +85,9 @@ fn boot(
     image: &Path,
     new: Option<&Path>,
 ) {
-    let (began, site, (build, home)) = (Instant::now(), Site::new(name), of(image, name));
+    let began = Instant::now();
+    let site = Site::new(name);
+    let (build, home) = of(image, name);
     let copy = |build: &Path, to: &Path| {
         let copied = Command::new("cp")
             .arg("-r")
@@ -155,7 +155,8 @@ fn every_way_gives_the_same_node() {
         ("device = \"ttyS1\"", "#"),
         ("baud =", "#"),
     ]);
-    let (pair, ways) = (disk(pair, "starts-others"), Mutex::new(WAYS.into_iter().enumerate()));
+    let pair = disk(pair, "starts-others");
+    let ways = Mutex::new(WAYS.into_iter().enumerate());
     let next = || ways.lock().expect("not poisoned").next();
     std::thread::scope(|scope| {
         for _ in 0..2 {

@@ -112,7 +112,8 @@ impl Day {
 
     /// A client whose one connection must outlast the load. It prints each new connection.
     fn guest(&self, client: &Host) -> Daemon {
-        let (url, seconds) = (self.url(), 2 * self.phase.as_secs() + 15);
+        let url = self.url();
+        let seconds = 2 * self.phase.as_secs() + 15;
         let what = match self.downloads {
             true => format!("--limit-rate {} {url}large", (4 << 20) / seconds),
             false => format!("--rate 1/s {url}?[1-{seconds}]"),
@@ -122,7 +123,8 @@ impl Day {
     }
 
     fn overload(&self, story: &Story, client: &Host, monitor: &Monitor) {
-        let (node, before) = ("node1", story.now());
+        let node = "node1";
+        let before = story.now();
         healthy(story);
         let mut guest = self.guest(client);
         story.waits("the first connection", SOON, |_| {
@@ -145,7 +147,8 @@ impl Day {
         story.watch(self.phase);
 
         let times = ["kodo_cpu_seconds_total{mode=\"idle\"}", "kodo_uptime_seconds"];
-        let (mut flood, mut under_way) = (None, 128);
+        let mut flood = None;
+        let mut under_way = 128;
         // The flood grows until it has saturated the node for a whole phase. It has gaps while
         // the machine that runs the lab has no processor for its sender.
         story.waits("a saturated processor", 2 * SOON, |_| {
@@ -185,7 +188,9 @@ impl Day {
             let open = table.expect("sockets").matches(&format!(":{:04X} 01 ", self.port)).count();
             (open >= 12).then_some(())
         });
-        let (url, before, began) = (self.url(), story.now(), Instant::now());
+        let url = self.url();
+        let before = story.now();
+        let began = Instant::now();
         let _trigger =
             client.start(curl(&format!("--interface {trigger} {url}")).stderr(Stdio::null()));
         story.says(from, "health check failed too often", before, SOON);
@@ -230,7 +235,8 @@ fn plain_program() {
 #[ignore = "long"]
 fn proxy() {
     let words = &[WEBHOOK, ("max_url = 4096", "max_connections = 500\nclient_timeout = \"5min\"")];
-    let (cluster, detection) = (PROXY.with(words).serving(&[]), Duration::from_secs(10));
+    let cluster = PROXY.with(words).serving(&[]);
+    let detection = Duration::from_secs(10);
     Day { cluster, service: "www-proxy", crowd: (700, UNFINISHED), detection, ..program() }.run();
 }
 

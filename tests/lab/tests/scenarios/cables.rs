@@ -43,7 +43,8 @@ pub(crate) fn serial_cut_and_lan_cut_active(story: &Story) {
     story.settled();
     story.undisturbed(&active, before);
 
-    let (lan, before) = (format!("lan-{active}"), story.now());
+    let lan = format!("lan-{active}");
+    let before = story.now();
     story.simulate(&format!("--lose-clients {active}"));
     story.cut(&[&lan]);
     story.served_by(&standby, SOON);

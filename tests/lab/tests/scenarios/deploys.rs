@@ -39,7 +39,8 @@ impl Shop {
         );
         let cluster = cluster.changed().with(vec![("CONTAINER", &*origin.leak())].leak()).changed();
         let story = Story::dark_on(cluster, |options| {
-            (options.memory_mb, options.state_mb) = (memory_mb, 16);
+            options.memory_mb = memory_mb;
+            options.state_mb = 16;
             // The load has its own client.
             options.probe.every = Duration::from_millis(250);
         });
@@ -156,7 +157,8 @@ fn running_request_outlasts_a_move() {
     let story = Story::begin(&[]);
     let host = Host::join(&story.lab, "lan", "slow", &["192.168.0.51/24"]);
     let connected = host.enter(|| std::net::TcpStream::connect("192.168.0.33:80"));
-    let (mut stream, (_, other)) = (connected.expect("a connection"), story.roles(SLOW));
+    let mut stream = connected.expect("a connection");
+    let (_, other) = story.roles(SLOW);
     stream.set_read_timeout(Some(Duration::from_secs(10))).expect("a timeout");
     stream.write_all(b"GET / HTTP/1.1\r\n").expect("the first line");
     assert_eq!(story.kodo(&["move", GROUP, &other]).code, 0);
@@ -181,7 +183,9 @@ fn large_container_changes_beside_a_running_database() {
     let (story, Some(load)) = (&shop.story, shop.load()) else { return };
     let database =
         || succeeds(story, "postgresql", &["psql", "-tc", "select pg_postmaster_start_time()"]);
-    let (active, started, before) = (story.serving(SLOW), database(), story.now());
+    let active = story.serving(SLOW);
+    let started = database();
+    let before = story.now();
     shop.build("second");
     brought::add_layer(shop.home.path(), "/code", &vec![1; 2 << 20]);
     let told = shop.apply(&[]);
@@ -215,7 +219,8 @@ fn interruption_in_each_step_leaves_one_whole_version() {
     use std::io::{BufRead as _, BufReader};
 
     let shop = hot_standby();
-    let (story, mut serving) = (&shop.story, "missed".to_owned());
+    let story = &shop.story;
+    let mut serving = "missed".to_owned();
     let both = || [shop.version("node1"), shop.version("node2")];
     story.lab.power_off("node2").expect("power");
     story.served_by("node1", SLOW);
@@ -272,7 +277,8 @@ fn version_outlasts_an_older_image_a_new_disk_and_an_older_apply() {
     let cluster = PAIR.with(vec![("kind = \"builtin\"", &*origin.leak())].leak()).changed();
     let first = disk(cluster, "first-version");
     let story = Story::on(cluster, |options| {
-        (options.disk_image, options.memory_mb) = (Some(first.clone()), 320);
+        options.disk_image = Some(first.clone());
+        options.memory_mb = 320;
         options.probe.every = Duration::from_millis(250);
     });
     let shop = Shop { story, home, desk: Desk::new("versions", cluster) };

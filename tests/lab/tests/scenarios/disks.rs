@@ -27,7 +27,8 @@ const FOREIGN: &str = "other-system";
 /// Machines that are off. node1 also has the foreign disk.
 fn machines(changes: Variant, volume_mb: u64) -> Story {
     let story = Story::dark_on(cluster(changes), |machines| {
-        (machines.memory_mb, machines.volume_mb) = (MEMORY_MB, volume_mb);
+        machines.memory_mb = MEMORY_MB;
+        machines.volume_mb = volume_mb;
     });
     plug_used(&story, "node1", FOREIGN, 32);
     story
@@ -189,7 +190,8 @@ fn pulled_disk_returns(story: &Story, active: &str, standby: &str) {
     let path = story.lab.spare_disk("second").expect("a serial number");
     let (start, content) = partition(&path, "data");
     let disk = File::options().read(true).write(true).open(path).expect("a disk");
-    let (last_page, mut metadata) = (start + content.len() as u64 - 4096, [0; 4096]);
+    let last_page = start + content.len() as u64 - 4096;
+    let mut metadata = [0; 4096];
     disk.read_exact_at(&mut metadata, last_page).expect("its metadata");
     // Without the metadata, it is another system's partition of the same name.
     disk.write_all_at(&[0; 4096], last_page).expect("written");
@@ -210,7 +212,8 @@ fn booted_from_the_iso(name: &'static str, qemu_args: &[&str]) -> (Story, String
     let file = cluster(&[("mount = ", "boot_disk = \"96M\"\nmount = ")]);
     let image = disk(file, name);
     let story = Story::dark_on(file, |machines| {
-        (machines.disk_image, machines.disk_device) = (Some(image.clone()), "ide-cd".to_owned());
+        machines.disk_image = Some(image.clone());
+        machines.disk_device = "ide-cd".to_owned();
         machines.qemu_args = qemu_args.iter().map(|word| (*word).to_owned()).collect();
         machines.memory_mb = 384;
     });
@@ -428,7 +431,8 @@ fn xfs_is_repaired_after_a_power_cut_during_its_repair() {
 #[ignore = "long"]
 fn nvme_warning_reaches_the_webhook() {
     let story = Story::dark_on(cluster(&[("192.168.0.5", "192.168.0.6"), WEBHOOK]), |machines| {
-        (machines.memory_mb, machines.disk_device) = (MEMORY_MB, "nvme,id=nvme".to_owned());
+        machines.memory_mb = MEMORY_MB;
+        machines.disk_device = "nvme,id=nvme".to_owned();
     });
     let monitor = Monitor::join(&story);
     let story = story.up();

@@ -19,10 +19,8 @@ fn drill_all(watchdog: Watchdog, options: &[&str]) -> Option<(Story, Option<i32>
         machines.watchdogs = [("node1".to_owned(), watchdog)].into();
         machines.probe.every *= 20;
     });
-    let (host, home) = (
-        Host::join(&story.lab, "lan", "operator", &["192.168.0.50/24"]),
-        tempfile::tempdir().expect("a directory"),
-    );
+    let host = Host::join(&story.lab, "lan", "operator", &["192.168.0.50/24"]);
+    let home = tempfile::tempdir().expect("a directory");
     let mut kodo = Command::new(command());
     kodo.args([
         "drill",

@@ -55,9 +55,11 @@ impl Office {
             kodo_tests_support::skip::skip(reason);
             return None;
         }
-        let (site, cluster) = (pebble::site(), cluster(&text()));
+        let site = pebble::site();
+        let cluster = cluster(&text());
         let story = Story::dark_on(cluster, |options| {
-            (options.memory_mb, options.disk_image) = (MEMORY_MB, image(cluster));
+            options.memory_mb = MEMORY_MB;
+            options.disk_image = image(cluster);
         });
         let outside = Host::join(&story.lab, "lan", "outside", &["192.168.0.50/24", "fd00::50/64"]);
         let inside = Host::join(&story.lab, "lan2", "inside", &["10.1.0.21/24", "fd01::21/64"]);
@@ -210,8 +212,8 @@ fn loaded_gateway_is_updated_from_the_previous_release_and_back() {
     let Office { story, outside, inside, authority, .. } = &office;
     let mut router = Router::join(&story.lab);
     router.start(&story.lab, "");
-    let (old, new) =
-        (old_image(cluster(&text())).expect("an image"), disk(cluster(&text()), "edge-routed"));
+    let old = old_image(cluster(&text())).expect("an image");
+    let new = disk(cluster(&text()), "edge-routed");
     let newer = disk(cluster(&text()), "edge-routed-again");
     office.serves();
 

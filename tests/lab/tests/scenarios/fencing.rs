@@ -55,7 +55,8 @@ fn lasting_cut_never_powers_the_active_node_off() {
     with_controllers(&story.lab, || {
         story.lab.power_on_all().expect("power");
         story.settled();
-        let ((active, standby), before) = (story.roles(SOON), story.now());
+        let (active, standby) = story.roles(SOON);
+        let before = story.now();
         let serving = process(&story, &active);
         story.isolate(&active);
         // Time for several boots of the standby.

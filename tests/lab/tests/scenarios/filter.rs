@@ -39,15 +39,15 @@ fn only_implied_ports_answer_and_no_change_locks_the_operator_out() {
         return kodo_tests_support::skip::skip(reason);
     }
     let story = Story::dark_on(FILTERED, |options| {
-        (options.memory_mb, options.probe.balanced, options.probe.every) =
-            (224, true, Duration::from_millis(200));
+        options.memory_mb = 224;
+        options.probe.balanced = true;
+        options.probe.every = Duration::from_millis(200);
     });
-    let (host, monitor) = (
-        Host::join(&story.lab, "lan", "operator", &["192.168.0.50/24", "fd00::50/64"]),
-        Monitor::join(&story),
-    );
+    let host = Host::join(&story.lab, "lan", "operator", &["192.168.0.50/24", "fd00::50/64"]);
+    let monitor = Monitor::join(&story);
     let story = story.up();
-    let (active, before) = (story.serving(Duration::from_secs(10)), story.now());
+    let active = story.serving(Duration::from_secs(10));
+    let before = story.now();
     for (address, expected) in [
         ("192.168.0.18", "4000/closed/tcp 5580/open/tcp 4001/closed/udp"),
         ("192.168.0.33", "80/open/tcp 4000/closed/tcp 5580/closed/tcp 4001/closed/udp"),
@@ -61,10 +61,8 @@ fn only_implied_ports_answer_and_no_change_locks_the_operator_out() {
             > 1000.0
     );
 
-    let (file, text) = (
-        format!("{}.new", story.cluster_file()),
-        std::fs::read_to_string(story.cluster_file()).expect("the file"),
-    );
+    let file = format!("{}.new", story.cluster_file());
+    let text = std::fs::read_to_string(story.cluster_file()).expect("the file");
     let line = format!(
         "line {} ",
         1 + text.lines().position(|line| line == "[[proxy]]").expect("a proxy")

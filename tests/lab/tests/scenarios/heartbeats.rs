@@ -29,12 +29,14 @@ fn prompt_pair_under_load_stays_put_while_its_standby_boots() {
         return kodo_tests_support::skip::skip(reason);
     }
     let story = Story::dark_on(PROMPT, |options| {
-        (options.memory_mb, options.probe.every) = (256, Duration::from_millis(500));
+        options.memory_mb = 256;
+        options.probe.every = Duration::from_millis(500);
     });
     let client = Host::join(&story.lab, "lan", "browser", &["192.168.0.50/24"]);
     let story = story.up();
     let (active, standby) = story.roles(SOON);
-    let (began, before) = (Instant::now(), story.now());
+    let began = Instant::now();
+    let before = story.now();
     let mut pauses = Pauses::watch(&story);
     let requests = Requests::start(&client, (story.vip(), 80).into(), RATE);
     for _ in 0..10 {

@@ -47,7 +47,8 @@ fn forwards_and_translates_as_the_old_rules_do() {
     if let Some(reason) = hosts::obstacle() {
         return kodo_tests_support::skip::skip(reason);
     }
-    let (probes, rules) = (probes(), include_str!("../../sites/gateway/nftables.conf"));
+    let probes = probes();
+    let rules = include_str!("../../sites/gateway/nftables.conf");
     let mut expected = Bench::new(&LANS).try_rules("nft -f -", rules, &probes);
     expected.retain(|_, arrival| arrival.host < LANS.len());
     let sources = std::collections::BTreeSet::from_iter(

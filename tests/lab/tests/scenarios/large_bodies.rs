@@ -26,7 +26,8 @@ fn send(mut stream: &TcpStream, head: &str) -> io::Result<()> {
 /// Reads a whole message, with a pause after each block. Returns its first line.
 fn receive(stream: &TcpStream, pause: Duration) -> io::Result<String> {
     stream.set_read_timeout(Some(PATIENCE))?;
-    let (mut reader, mut buffer) = (BufReader::new(stream), block(0));
+    let mut reader = BufReader::new(stream);
+    let mut buffer = block(0);
     let head = (&mut reader).lines().take_while(|line| !line.as_ref().is_ok_and(String::is_empty));
     let head = head.take(30).collect::<io::Result<Vec<_>>>()?;
     for number in 0..BLOCKS {
@@ -63,7 +64,8 @@ fn twenty_clients_upload_and_slowly_download_100_mb_each() {
         }
     });
     let story = story.up();
-    let (active, before) = (story.serving(PATIENCE), story.now());
+    let active = story.serving(PATIENCE);
+    let before = story.now();
     let exchange = || {
         let stream = client.enter(|| TcpStream::connect("192.168.0.33:80"))?;
         send(&stream, "PUT /archive HTTP/1.1")?;

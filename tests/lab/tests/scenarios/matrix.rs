@@ -42,7 +42,8 @@ fn the_kernel_alone_serves() {
     let boot = std::fs::read(file("boot.json")).expect("boot.json");
     let boot: serde_json::Value = serde_json::from_slice(&boot).expect("JSON");
     let append = boot["nodes"]["node1"]["append"].as_str().expect("a line");
-    let (kernel, initrd) = (file("vmlinuz"), file("initramfs.cpio.zst"));
+    let kernel = file("vmlinuz");
+    let initrd = file("initramfs.cpio.zst");
     let whole = ["-kernel", &kernel, "-initrd", &initrd, "-append", append];
     let signed = file("network/kodo.efi");
     for (firmware, words) in

@@ -203,7 +203,8 @@ fn a_new_slot_is_tried_and_a_bad_one_makes_way() {
     place.starts_slot(&["b", "a"]);
     assert!(is_set(&medium, "left=1"));
 
-    let ((_, good), (other, _)) = (partition(&medium, "kodo-a"), partition(&medium, "kodo-b"));
+    let (_, good) = partition(&medium, "kodo-a");
+    let (other, _) = partition(&medium, "kodo-b");
     overwrite(&medium, other, &good);
     place.starts_slot(&["b"]);
     // Both attempts are used up, and the image in that slot was never confirmed as good.
@@ -245,7 +246,8 @@ fn an_image_that_was_well_once_makes_way() {
     let place = Place::new("well-once");
     let medium = place.file("medium");
     let bad = kodo_tests_lab::broken_disk();
-    let ((_, bad), (other, _)) = (partition(&bad, "kodo-a"), partition(&medium, "kodo-b"));
+    let (_, bad) = partition(&bad, "kodo-a");
+    let (other, _) = partition(&medium, "kodo-b");
     overwrite(&medium, other, &bad);
     set(&medium, "next=\nleft=0\n", "next=b\nleft=3\nproved=1\n");
     let _machine = place.up(DISK);
@@ -261,7 +263,8 @@ fn an_update_waits_for_a_disk_that_appears_late() {
     const STARTED: &str = "node1 of cluster web";
     let new = kodo_tests_lab::disk(PAIR, "new");
     let place = Place::new("late");
-    let (medium, port) = (place.file("medium"), free_port());
+    let medium = place.file("medium");
+    let port = free_port();
     let devices = format!(
         "-device am53c974 -device scsi-hd,drive=medium,share-rw=on,bootindex=1 -device qemu-xhci \
          -monitor tcp:127.0.0.1:{port},server=on,wait=off"
@@ -341,11 +344,12 @@ fn a_power_cut_at_any_write_leaves_a_whole_image() {
     assert!(is_set(&medium, "good=b\nnext=\n"));
     drop(machine);
 
-    let ((settings, block), (slot, new)) =
-        (partition(&medium, "kodo-boot"), partition(&medium, "kodo-b"));
+    let (settings, block) = partition(&medium, "kodo-boot");
+    let (slot, new) = partition(&medium, "kodo-b");
     let block = find(&block, b"# GRUB Environment Block");
     let at = |place: u64| usize::try_from(place).expect("a small disk");
-    let (settings, slot) = (at(settings) + block.expect("the settings"), at(slot));
+    let settings = at(settings) + block.expect("the settings");
+    let slot = at(slot);
     let after = Place::new("power-cut");
     let mut seen = BTreeSet::new();
     let writes = writes(&place.file("writes"));

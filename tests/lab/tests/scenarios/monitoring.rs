@@ -153,7 +153,8 @@ fn power_loss_gives_one_alert_on_each_channel() {
     let story = Story::sized(PAIR.with(variant(&site, TABLES)), MEMORY_MB);
     let host = Host::join(&story.lab, "lan", "monitor", &["192.168.0.5/24"]);
     let [traps, syslog, web, smtp, _ntp, _dns] = host.enter(|| {
-        let (web, smtp) = (site.web(443, "https", &[]), site.smtp(587, "starttls"));
+        let web = site.web(443, "https", &[]);
+        let smtp = site.smtp(587, "starttls");
         [snmptrapd(&site), site.rsyslog(6514, "tls"), web, smtp, site.chrony(0), site.dnsmasq()]
     });
     let story = story.up();

@@ -91,7 +91,8 @@ impl Site {
 
     /// So many connections each through source NAT, the forwarded port and the balancer.
     fn open(&self, count: usize) -> Vec<[TcpStream; 2]> {
-        let (Site { inside, outside, .. }, mut all) = (self, Vec::new());
+        let Site { inside, outside, .. } = self;
+        let mut all = Vec::new();
         for (client, server, to, port, seen) in [
             (inside, outside, (OUTSIDE, 9), 9, VIP),
             (outside, inside, (VIP, 2222), 22, OUTSIDE),
@@ -111,7 +112,8 @@ impl Site {
     }
 
     fn power_loss(&self, node: &str) {
-        let (story, before) = (&self.story, self.story.now());
+        let story = &self.story;
+        let before = self.story.now();
         let heir = story.other(node);
         story.simulate_one_of(&[Way::Documented(&[&format!("start director on {heir}")])]);
         story.lab.power_off(node).expect("power");
@@ -298,7 +300,8 @@ impl Site {
                 .expect("sent");
             let from = server.recv_from(&mut [0; 64]).expect("the first packet").1;
             client.set_read_timeout(MOMENT).expect("a timeout");
-            let (is_balanced, mut count) = (to.1 == 7000, 0_u32);
+            let is_balanced = to.1 == 7000;
+            let mut count = 0_u32;
             Stream::new(
                 inside,
                 format!("datagrams to {to:?}"),
@@ -348,8 +351,8 @@ fn busy_and_silent_flows_outlast_every_timer_a_reboot_and_two_power_losses() {
     const AGE: Duration = Duration::from_secs(660);
     let started = Site::start();
     let Some(site @ Site { story, .. }) = &started else { return };
-    let (quiet, streams) =
-        (site.open(2), Vec::from_iter(site.transfers().into_iter().chain(site.datagrams())));
+    let quiet = site.open(2);
+    let streams = Vec::from_iter(site.transfers().into_iter().chain(site.datagrams()));
     assert_eq!(story.kodo(&["move", "--once", "director", "node2"]).code, 0);
     site.all_flow(&streams, "a move");
     story.reboot("node2");

@@ -64,7 +64,8 @@ fn events(story: &Story, node: &str) -> Vec<Value> {
 #[test]
 #[ignore = "boots machines, in CI"]
 fn a_failover_is_seen_on_the_page_in_the_log_and_in_the_metrics() {
-    let (story, desk) = (Story::of(PAIR), Desk::new("page", PAIR));
+    let story = Story::of(PAIR);
+    let desk = Desk::new("page", PAIR);
     let both = desk.file(BOTH, "");
     done(&story, &["keygen", "--tls", name(&both)]);
     let before = story.now();
@@ -128,7 +129,8 @@ fn a_failover_is_seen_on_the_page_in_the_log_and_in_the_metrics() {
 #[ignore = "long"]
 fn with_tls_required_no_token_is_on_the_wire() {
     let desk = Desk::new("tls", PAIR);
-    let (both, required) = (desk.file(BOTH, ""), desk.file(REQUIRED, ""));
+    let both = desk.file(BOTH, "");
+    let required = desk.file(REQUIRED, "");
     let changed =
         desk.file(REQUIRED, "[[location]]\ngroup = \"www\"\nnodes = [\"node1\"]\nscore = 1\n");
     let made = Command::new(command()).args(["keygen", "--tls"]).arg(&both).status();
@@ -194,7 +196,8 @@ fn slow_connections_and_random_requests_delay_no_heartbeat() {
         let machine: Value = serde_json::from_str(&api(&story, "node1", "/v1/machine")).ok()?;
         machine["memory_available"].as_u64()
     };
-    let (before, memory) = (story.now(), story.waits("its memory", SOON, |_| available()));
+    let before = story.now();
+    let memory = story.waits("its memory", SOON, |_| available());
     let slow: Vec<_> = host.enter(|| {
         let open = |_| {
             let mut stream = TcpStream::connect_timeout(&NODE.parse().ok()?, SOON).ok()?;

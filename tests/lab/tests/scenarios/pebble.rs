@@ -57,8 +57,9 @@ impl Authority {
     /// proofs. It requires the external account [`BINDING`].
     pub(crate) fn start_with_ari(&self, story: &Story) -> Daemon {
         let fetch = || -> kodo_image::Result<Tree> {
-            let (packages, keep, overlay) =
-                (&["pebble".to_owned()], &Patterns::new(&[])?, &Tree::default());
+            let packages = &["pebble".to_owned()];
+            let keep = &Patterns::new(&[])?;
+            let overlay = &Tree::default();
             let wanted = debian::Wanted {
                 suite: None,
                 whole: &[],
@@ -70,7 +71,8 @@ impl Authority {
             let repository = Repository::new(&Cache::user()?, Some(Suite::NEWEST), None);
             Ok(debian::root(&wanted, &repository, &mut Silent)?.0)
         };
-        let (root, program) = (fetch().expect("the package"), self.site.path().join("pebble"));
+        let root = fetch().expect("the package");
+        let program = self.site.path().join("pebble");
         fs::write(&program, &**root.content("usr/bin/pebble").expect("the program"))
             .expect("written");
         fs::set_permissions(&program, PermissionsExt::from_mode(0o755)).expect("a mode");

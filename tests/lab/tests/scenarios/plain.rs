@@ -38,7 +38,8 @@ fn start(boot: &Path, name: &str, dir: &Path, first: bool, lan: &[String]) -> Ma
         .args(["-netdev", &cable("crossover"), "-netdev", &cable("cable")])
         .args(lan);
     for nic in node["nics"].as_array().expect("nics") {
-        let (role, mac) = (nic["role"].as_str().expect("role"), nic["mac"].as_str().expect("mac"));
+        let role = nic["role"].as_str().expect("role");
+        let mac = nic["mac"].as_str().expect("mac");
         qemu.args(["-device", &format!("e1000,netdev={role},mac={mac}")]);
     }
     Machine::start(&mut qemu)
@@ -53,7 +54,8 @@ fn boot_json_in_a_plain_qemu() {
         std::fs::remove_dir_all(&dir).expect("an old run's directory");
     }
     std::fs::create_dir_all(&dir).expect("a directory");
-    let (www, admin) = (free_port(), free_port());
+    let www = free_port();
+    let admin = free_port();
     let hub =
         |id: &str, peer: &str| ["-netdev".to_owned(), format!("hubport,id={id},hubid=0{peer}")];
     let gateway = format!(

@@ -75,7 +75,8 @@ fn under_load(story: &Story, host: &Host, kind: &str, work: impl FnOnce(&dyn Fn(
             self.0.store(true, Ordering::Relaxed);
         }
     }
-    let (results, is_over) = (Mutex::new(Results::default()), AtomicBool::new(false));
+    let results = Mutex::new(Results::default());
+    let is_over = AtomicBool::new(false);
     let ended = [const { AtomicUsize::new(0) }; CLIENTS];
     let await_clients = || {
         for count in &ended {
@@ -120,7 +121,8 @@ fn django_loses_no_request_to_planned_changes() {
     let (cluster, desk) = django(&[]);
     let [old, new] = ["planned-old", "planned-new"].map(|name| large_disk(cluster, name));
     let story = Story::dark_on(cluster, |options| {
-        (options.disk_image, options.memory_mb) = (Some(old), 1280);
+        options.disk_image = Some(old);
+        options.memory_mb = 1280;
         options.probe.connect_only();
     });
     for node in story.nodes() {
@@ -191,7 +193,8 @@ fn copy_from_recipe(desk: &Desk, recipe: &str, file: &str, to: &str, port: &str)
 /// Applies each line at the end of its file, and expects the program's message. Then nothing has moved or
 /// failed, and a failover works.
 fn refuses(story: &Story, desk: &Desk, cases: &[(&str, &str, &str)]) {
-    let ((active, other), before) = (story.roles(START), story.now());
+    let (active, other) = story.roles(START);
+    let before = story.now();
     for (file, line, message) in cases {
         let good = desk.read(file);
         desk.write(file, &format!("{good}{line}\n"));
@@ -215,7 +218,8 @@ fn files_that_postgresql_nginx_or_gunicorn_would_not_start_with_are_refused() {
         ("[[vip]]", NGINX),
         ("\"django\", \"vip\"", "\"django\", \"pages\", \"vip\""),
     ]);
-    let [settings, access] = ["postgresql/postgresql.conf", "postgresql/pg_hba.conf"];
+    let settings = "postgresql/postgresql.conf";
+    let access = "postgresql/pg_hba.conf";
     for file in [settings, access] {
         copy_from_recipe(&desk, "postgresql-volume", &format!("etc/{file}"), file, "5432");
     }
@@ -242,7 +246,8 @@ fn files_that_postgresql_nginx_or_gunicorn_would_not_start_with_are_refused() {
 #[ignore = "long"]
 fn files_that_mariadb_would_not_start_with_are_refused() {
     let cluster = MARIADB.with(&[("# files = \"mariadb\"", "files = '../desks/my/files' #")]);
-    let (desk, file) = (Desk::new("my", cluster), "files/my.cnf");
+    let desk = Desk::new("my", cluster);
+    let file = "files/my.cnf";
     copy_from_recipe(&desk, "mariadb-volume", "etc/mysql/my.cnf", file, "3306");
     let story = Story::dark_on(cluster, sql::machines);
     story.lab.power_on_all().expect("power");

@@ -54,7 +54,8 @@ fn net(story: &Story, node: &str) -> String {
 fn bonds_survive_a_lost_member_and_fail_over_on_a_vlan() {
     let story = Story::of(BONDED);
     let (active, standby) = story.roles(SOON);
-    let (lan, began) = (format!("lan-{active}"), story.began());
+    let lan = format!("lan-{active}");
+    let began = story.began();
     for cable in ["crossover", "crossover-b"] {
         assert!(!sent(&story, &active, cable, LACP, began).is_empty(), "no LACP on {cable}");
     }

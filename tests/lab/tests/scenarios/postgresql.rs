@@ -33,7 +33,8 @@ fn postgresql_loses_no_acknowledged_record() {
 #[test]
 #[ignore = "long"]
 fn postgresql_survives_too_many_clients() {
-    let (story, nodes) = (sql::dark(POSTGRESQL), ["node1", "node2"]);
+    let story = sql::dark(POSTGRESQL);
+    let nodes = ["node1", "node2"];
     nodes.iter().for_each(|node| story.lab.power_on(node).expect("power"));
     let mut client = Client::start(&story);
     let active = confirmed(&story, "node1", 2);

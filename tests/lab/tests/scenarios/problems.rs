@@ -82,7 +82,8 @@ fn dead_bmc_and_full_directory_page_until_they_are_repaired() {
     with_controllers(&story.lab, || {
         story.lab.power_on_all().expect("power");
         story.settled();
-        let (active, before) = (story.serving(PATIENCE), story.now());
+        let active = story.serving(PATIENCE);
+        let before = story.now();
         story.cut(&["lan-ipmi"]);
         assert!(ask(&story, &active, "/fill").contains("No space left"));
         await_alerts("degraded");

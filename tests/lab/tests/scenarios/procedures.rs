@@ -45,7 +45,8 @@ fn run(story: &Story, home: &Path, script: &str) -> String {
 fn uploads_outlast_a_physical_restore_and_a_major_upgrade() {
     let cluster = DJANGO.serving(&[5432]).with(&[(NEWER, OLDER), ("private = true", "")]);
     let story = Story::dark_on(cluster, |options| {
-        (options.memory_mb, options.state_mb) = (2048, 640);
+        options.memory_mb = 2048;
+        options.state_mb = 640;
         options.probe.connect_only();
     });
     story.lab.power_on_all().expect("power");

@@ -113,7 +113,8 @@ fn machines(parameters: [&str; 2]) -> Story {
 
 /// Sends a signal as soon as the process exists.
 fn signal(story: &Story, node: &str, number: u8, process: Process) -> Mark {
-    let (before, line) = (story.now(), format!("{number} kodo-{}\n", process.name()));
+    let before = story.now();
+    let line = format!("{number} kodo-{}\n", process.name());
     story.lab.type_in(node, line.as_bytes()).expect("a console");
     before
 }
@@ -133,7 +134,8 @@ fn declared(death: Death) -> impl Iterator<Item = Process> {
 
 fn restarts(story: &Story) {
     for process in declared(Death::Restart).filter(|process| !process.spec().is_helper()) {
-        let (name, stopped) = (process.name(), signal(story, ACTIVE, STOP, process));
+        let name = process.name();
+        let stopped = signal(story, ACTIVE, STOP, process);
         if process.spec().hang == Hang::Tolerated {
             story.watch(SLACK);
             assert!(!story.said(ACTIVE, &format!("{name} process"), stopped));
@@ -153,7 +155,8 @@ fn restarts(story: &Story) {
 
 /// Gives a process a task. Returns whether that succeeded, if a command shows it.
 fn task(story: &Story, process: Process) -> Option<bool> {
-    let (home, file) = (tempfile::tempdir().expect("a directory"), story.cluster_file());
+    let home = tempfile::tempdir().expect("a directory");
+    let file = story.cluster_file();
     let archive = home.path().join("data.tar").display().to_string();
     let changed = format!("{file}.new");
     let text = std::fs::read_to_string(file).expect("the cluster file");
@@ -295,13 +298,16 @@ fn each_killed_process_comes_back_and_no_connection_is_lost() {
     if let Some(reason) = router::obstacle() {
         return kodo_tests_support::skip::skip(reason);
     }
-    let (site, cluster) = (pebble::site(), Cluster::from_text(gateway()).serving(&[]));
+    let site = pebble::site();
+    let cluster = Cluster::from_text(gateway()).serving(&[]);
     let mut boot = sabotage::with_signaller(cluster);
     boot.nodes
         .values_mut()
         .for_each(|node| node.append += " kodo.image=0123456789abcdef retain_initrd");
     let story = Story::dark_from(cluster, boot, |options| options.memory_mb = 512);
-    let (lab, monitor, mut router) = (&story.lab, Monitor::join(&story), Router::join(&story.lab));
+    let lab = &story.lab;
+    let monitor = Monitor::join(&story);
+    let mut router = Router::join(&story.lab);
     let inside = Host::join(lab, "lan2", "inside", &["10.1.0.21/24", "fd01::21/64"]);
     inside.ip("route add default via 10.1.0.1");
     let authority = Authority::join(&story, site);
@@ -334,8 +340,9 @@ fn each_killed_process_comes_back_and_no_connection_is_lost() {
         let mut idle = Vec::from_iter(paths[..3].iter().flat_map(open));
         let (report, results) = mpsc::channel();
         let clients = paths.map(|path @ (client, to)| {
-            let (report, mut echoes, to) =
-                (report.clone(), open(&path), to.parse().expect("an address"));
+            let report = report.clone();
+            let mut echoes = open(&path);
+            let to = to.parse().expect("an address");
             Running::on(client, move || {
                 let used = echoes.iter_mut().try_for_each(|echo| echo.exchange(1000));
                 let opened = kodo_tests_lab::traffic::connect(to)
@@ -348,8 +355,9 @@ fn each_killed_process_comes_back_and_no_connection_is_lost() {
         });
         let before = story.now();
         for process in declared(Death::Restart) {
-            let (name, begun, killed) =
-                (process.name(), Instant::now(), signal(&story, ACTIVE, KILL, process));
+            let name = process.name();
+            let begun = Instant::now();
+            let killed = signal(&story, ACTIVE, KILL, process);
             story.says(ACTIVE, &format!("the {name} process works again"), killed, RECOVERY);
             story.status(ACTIVE, "health", RECOVERY.saturating_sub(begun.elapsed()), |status| {
                 (status["health"] == "healthy").then_some(())

@@ -43,8 +43,8 @@ fn flood(processors: usize, steering: &Value) {
 
     let mut packets =
         Flood::new(&flooder, SocketAddrV4::new(Ipv4Addr::new(192, 168, 0, 33), 80), Packet::Ack);
-    let (before, flood) =
-        (story.now(), Running::on(&flooder, move || packets.send(20_000, 2_000_000)));
+    let before = story.now();
+    let flood = Running::on(&flooder, move || packets.send(20_000, 2_000_000));
     story.watch(FLOOD);
     drop(flood);
     let frames = story.lab.wire().frames("crossover", before.at);
@@ -90,7 +90,8 @@ fn two_numa_nodes_and_several_queues() {
         ("[watchdog]", "[sysctl]\nnet.ipv4.tcp_fin_timeout = 20\n\n[watchdog]"),
     ];
     let story = Story::on(PAIR.with(TUNED), |options| {
-        (options.memory_mb, options.nic_model) = (512, NicModel::Vmxnet3);
+        options.memory_mb = 512;
+        options.nic_model = NicModel::Vmxnet3;
         let machine = "-smp 4,sockets=2 -object memory-backend-ram,id=near,size=256M -object memory-backend-ram,id=far,size=256M \
                        -numa node,memdev=near,cpus=0-1 -numa node,memdev=far,cpus=2-3";
         options.qemu_args.extend(machine.split_whitespace().map(str::to_owned));

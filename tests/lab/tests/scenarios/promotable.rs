@@ -36,7 +36,8 @@ fn promotable() {
     assert!(!story.said(&active, "service db exited", before));
 
     // The promoted instance fails. Another one is promoted, and the restarted one is not.
-    let (active, before) = (heir, story.now());
+    let active = heir;
+    let before = story.now();
     let heir = story.other(&active);
     story.simulate(&format!("--crash {CLONE}={active}"));
     story.drill(&active, "service-kill");

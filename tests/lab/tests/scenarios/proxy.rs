@@ -92,7 +92,8 @@ fn reload_loses_nothing(story: &Story, client: &Host) {
     Page::get(&mut download, "/shop/clock", "").expect("the beginning");
     let (report, results) = mpsc::channel();
     let clients = ["close", "keep-alive"].map(|manner| {
-        let (report, mut open) = (report.clone(), None);
+        let report = report.clone();
+        let mut open = None;
         Running::on(client, move || {
             let result = open.take().map_or_else(|| connect(SITE), Ok).and_then(|mut stream| {
                 let page = Page::get(&mut stream, "/shop/", &format!("Connection: {manner}\r\n"))?;

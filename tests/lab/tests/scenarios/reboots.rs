@@ -31,7 +31,8 @@ fn timeline_names_each_cause_or_calls_it_unknown() {
     })
     .up();
     let after = |cause: &str, fault: &dyn Fn(&str)| {
-        let (node, before) = (story.serving(SOON), story.now());
+        let node = story.serving(SOON);
+        let before = story.now();
         fault(&node);
         has_cause(&story, &node, before, cause);
         story.settled();
@@ -42,7 +43,8 @@ fn timeline_names_each_cause_or_calls_it_unknown() {
     after("a privileged helper died", &|node| {
         story.lab.type_in(node, b"9 kodo-net\n").expect("a console");
     });
-    let ((active, standby), before) = (story.roles(SOON), story.now());
+    let (active, standby) = story.roles(SOON);
+    let before = story.now();
     story.reboot(&standby);
     story.resets(&standby, before, SOON);
     story.settled();
@@ -57,7 +59,8 @@ fn timeline_names_each_cause_or_calls_it_unknown() {
 #[ignore = "long"]
 fn restart_of_the_bmc_and_an_nmi_reset_nothing_but_a_hang_does() {
     const NODE: &str = "node1";
-    let (home, port) = (tempfile::tempdir().expect("a directory"), free_port());
+    let home = tempfile::tempdir().expect("a directory");
+    let port = free_port();
     let bmc = external_bmc::start(home.path(), port);
     let cluster = alone().with(&[
         ("softdog = false", "driver = \"ipmi_watchdog\""),
@@ -110,7 +113,8 @@ fn held_network_lock_and_late_carrier_only_delay_a_vip() {
         options.memory_mb = MEMORY_MB;
     })
     .up();
-    let ((first, second), began) = (story.roles(SOON), story.now());
+    let (first, second) = story.roles(SOON);
+    let began = story.now();
     let hold = |node: &str| {
         let before = story.now();
         story
@@ -133,7 +137,8 @@ fn held_network_lock_and_late_carrier_only_delay_a_vip() {
     story.lab.heal_all();
     story.settled();
 
-    let ((active, standby), before) = (story.roles(SOON), story.now());
+    let (active, standby) = story.roles(SOON);
+    let before = story.now();
     story.lab.cut_late(&format!("lan-{active}"), Duration::from_millis(750)).expect("a cable");
     story.served_by(&standby, SOON);
     println!("late carrier: outage {:?}", story.outage(before));

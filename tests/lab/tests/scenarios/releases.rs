@@ -75,7 +75,8 @@ fn a_broken_service_reaches_one_node_which_rolls_back() {
 #[test]
 #[ignore = "boots machines, in CI"]
 fn a_pair_is_updated_from_the_previous_release_without_a_failed_request() {
-    let (old, new) = (previous_image(PAIR).with_file_name("kodo.img"), disk(PAIR, "new"));
+    let old = previous_image(PAIR).with_file_name("kodo.img");
+    let new = disk(PAIR, "new");
     let story = pair(PAIR, &old);
     let before = story.now();
     simulate_turns(&story);
@@ -114,10 +115,11 @@ fn pair_with_a_proxy_and_a_synced_directory_is_updated_and_rolled_back() {
         (records::VOLUME, "[[sync]]\nname = \"data\""),
         ("[[vip]]", PROXY),
     ]);
-    let (old, new) =
-        (previous_image(cluster).with_file_name("kodo.img"), disk(cluster, "synced-new"));
+    let old = previous_image(cluster).with_file_name("kodo.img");
+    let new = disk(cluster, "synced-new");
     let story = Story::on(cluster, |options| {
-        (options.disk_image, options.memory_mb) = (Some(old.clone()), 384);
+        options.disk_image = Some(old.clone());
+        options.memory_mb = 384;
         options.probe.every *= 4;
     });
     let mut kept = std::collections::BTreeSet::new();
@@ -201,7 +203,8 @@ fn loaded_site_keeps_its_rows_and_applied_files_through_an_update_and_a_rollback
     let desk = Desk::new("site", unchanged);
     desk.write("pages/index.html", "from the image");
     let old = previous_image(unchanged).with_file_name("kodo.img");
-    let (bookworm, trixie) = (disk(unchanged, "database-12"), disk(site, "database-13"));
+    let bookworm = disk(unchanged, "database-12");
+    let trixie = disk(site, "database-13");
     let story = Story::dark_on(unchanged, |options| {
         sql::machines(options);
         options.probe.every *= 4;

@@ -108,7 +108,8 @@ pub(crate) fn longest_silence(story: &Story, since: Mark) -> Duration {
 fn reload() {
     let story = begin(&[]);
     let active = story.serving(SOON);
-    let (desk, before) = (Desk::new("reload", PAIR), running(&story));
+    let desk = Desk::new("reload", PAIR);
+    let before = running(&story);
     let file = desk.file(
         &[
             ("failback = \"manual\"", "failback = \"auto\""),
@@ -174,7 +175,8 @@ fn reload_touches_only_what_it_names() {
 fn reload_refused() {
     let story = begin(&[]);
     let active = story.serving(SOON);
-    let (desk, before) = (Desk::new("reload-refused", PAIR), running(&story));
+    let desk = Desk::new("reload-refused", PAIR);
+    let before = running(&story);
     let since = story.now();
     for (file, says) in [
         (desk.file(&[], "\n[[group]\n"), "error"),
@@ -336,7 +338,8 @@ fn broken_nginx_configuration_is_refused_and_certificate_expiry_is_reported() {
         options.probe.timeout = Duration::from_secs(5);
     });
     let (active, standby) = story.roles(SOON);
-    let (file, since) = (desk.file(NGINX, ""), story.now());
+    let file = desk.file(NGINX, "");
+    let since = story.now();
     for (from, to, says) in [
         ("listen 80", "lisen 80", "unknown directive \"lisen\""),
         ("index index.html", "return 500", "HTTP status 500"),

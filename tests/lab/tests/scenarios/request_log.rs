@@ -38,7 +38,8 @@ fn rsyslog_gets_each_request_and_its_absence_delays_none() {
             ("[[group]]", TABLES),
         ])
         .changed();
-    let (story, site) = (Story::sized(cluster, 320), Site::new([192, 168, 0, 5].into()));
+    let story = Story::sized(cluster, 320);
+    let site = Site::new([192, 168, 0, 5].into());
     let host = Host::join(&story.lab, "lan", "monitor", &["192.168.0.5/24"]);
     let rsyslog = host.enter(|| site.rsyslog(601, "tcp"));
     let story = story.up();

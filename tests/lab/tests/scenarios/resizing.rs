@@ -37,7 +37,8 @@ fn pair_grows_and_shrinks_without_a_failed_request() {
     story.serving(SOON);
     let before = story.now();
     for grows in [true, false] {
-        let (began, interrupted) = (story.now(), site.begin(grows));
+        let began = story.now();
+        let interrupted = site.begin(grows);
         story.says("node1", "is confirmed", began, SOON);
         drop(interrupted);
         site.finish(grows);

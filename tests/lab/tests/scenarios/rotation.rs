@@ -122,7 +122,8 @@ impl Site {
     /// Boots the old disk in node2's place on the LAN. Nothing may change, on it or on the nodes.
     fn with_old_disk(&self, first: &Value, meanwhile: impl FnOnce()) {
         let state = |value: Value| [value["file"].clone(), value["groups"][0]["epoch"].clone()];
-        let (story, before) = (&self.story, self.healthy(NODES).map(state));
+        let story = &self.story;
+        let before = self.healthy(NODES).map(state);
         story.cut(&["lan-node2"]);
         story.lab.power_on(TWIN).expect("power");
         // Its owner reads it with the old authority.
@@ -160,13 +161,17 @@ fn interrupted_rotation_finishes_and_leaves_an_old_disk_worthless() {
         return kodo_tests_support::skip::skip(why);
     }
     let site = Site::new("rotation", WITNESS);
-    let (story, [first, _]) = (&site.story, site.healthy(NODES));
+    let story = &site.story;
+    let [first, _] = site.healthy(NODES);
     let keys = |file| parse_keys(&site.read(file)).expect("keys");
-    let (old, old_witness, began) = (keys("cluster.key"), keys("witness.key"), story.now());
+    let old = keys("cluster.key");
+    let old_witness = keys("witness.key");
+    let began = story.now();
     std::fs::write(site.directory.join("old.crt"), site.read("tls/authority.crt"))
         .expect("written");
     let fetch = || {
-        let (token, node) = (member_token(&old[0]), NODES[0]);
+        let token = member_token(&old[0]);
+        let node = NODES[0];
         site.operator
             .run(&mut curl(&format!("--oauth2-bearer {token} http://{node}:5580/v1/active/update")))
     };
@@ -217,7 +222,8 @@ fn node_with_a_new_address_stays_reachable() {
         return kodo_tests_support::skip::skip(why);
     }
     let site = Site::new("new-address", PAIR);
-    let (moved, began) = ("192.168.0.29", site.story.now());
+    let moved = "192.168.0.29";
+    let began = site.story.now();
     let text = site.read("cluster.toml").replace(NODES[1], moved);
     std::fs::write(site.directory.join("cluster.toml"), text).expect("written");
     let build = "image --cluster cluster.toml --out new";

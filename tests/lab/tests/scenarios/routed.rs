@@ -58,9 +58,11 @@ fn vip_fails_over_between_racks() {
     let cluster = PAIR.with([ROUTED, RACKS].concat().leak());
     let story =
         Story::dark_from(cluster, router::behind(sabotage::with_signaller(cluster)), |options| {
-            (options.memory_mb, options.probe.every) = (160, Duration::from_millis(100));
+            options.memory_mb = 160;
+            options.probe.every = Duration::from_millis(100);
         });
-    let (lab, mut router) = (&story.lab, Router::join(&story.lab));
+    let lab = &story.lab;
+    let mut router = Router::join(&story.lab);
     router.serve_client(lab);
     router.host.plug(lab, "lan-b", "frr-b", &["192.168.1.254/24", "fd01::254/64"]);
     router.start(lab, "");
@@ -85,7 +87,8 @@ fn vip_fails_over_between_racks() {
         "restarted router",
         "dead helper",
     ] {
-        let ((active, standby), before) = (story.roles(SOON), story.now());
+        let (active, standby) = story.roles(SOON);
+        let before = story.now();
         let signal = |line: &str| lab.type_in(&active, line.as_bytes()).expect("a console");
         match fault {
             "power loss" => {
@@ -162,7 +165,8 @@ fn session_that_never_comes_up_causes_an_alert_and_so_does_its_return() {
     }
     let cluster = PAIR.with([ROUTED, &[WEBHOOK]].concat().leak());
     let story = Story::dark_on(cluster, |options| options.memory_mb = 160);
-    let (monitor, mut router) = (Monitor::join(&story), Router::join(&story.lab));
+    let monitor = Monitor::join(&story);
+    let mut router = Router::join(&story.lab);
     story.lab.power_on("node1").expect("power");
     story.waits("an alert", 3 * SOON, |_| {
         monitor.kinds().contains(&"peering-down".to_owned()).then_some(())
@@ -221,7 +225,8 @@ fn active_directors_keep_300_connections_when_nodes_come_and_go() {
         return kodo_tests_support::skip::skip(reason);
     }
     let site = Resizing::start([3, 4].map(directors), "ecmp", router::behind, |_| {});
-    let (story, lab) = (&site.story, &site.story.lab);
+    let story = &site.story;
+    let lab = &site.story.lab;
     let mut router = Router::join(lab);
     router.host.ip("address add 10.9.0.254/24 dev eth0");
     router.start(lab, "");

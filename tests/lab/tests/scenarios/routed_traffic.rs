@@ -95,7 +95,8 @@ impl Site {
             Story::dark_from(cluster, router::behind(kodo_tests_lab::read(cluster)), |options| {
                 options.memory_mb = 256;
             });
-        let (mut router, monitor) = (Router::join(&story.lab), Monitor::join(&story));
+        let mut router = Router::join(&story.lab);
+        let monitor = Monitor::join(&story);
         router.host.ip("address add 10.9.0.254/24 dev eth0");
         start(&mut router, &story);
         let server = Host::join(
@@ -126,7 +127,8 @@ impl Site {
         let clients = Vec::from_iter((0..4).map(|_| {
             let failed_at = Arc::clone(&failed_at);
             Running::on(client, move || {
-                let (began, patience) = (Instant::now(), Duration::from_millis(900));
+                let began = Instant::now();
+                let patience = Duration::from_millis(900);
                 let stream = std::net::TcpStream::connect_timeout(&vip(port), patience);
                 if stream
                     .and_then(|stream| {
@@ -141,8 +143,8 @@ impl Site {
                 std::thread::sleep(Duration::from_millis(100));
             })
         }));
-        let (address, began) =
-            (if node == "node1" { "192.168.0.18" } else { "192.168.0.19" }, Instant::now());
+        let address = if node == "node1" { "192.168.0.18" } else { "192.168.0.19" };
+        let began = Instant::now();
         server.ip(&format!("route add blackhole {address}"));
         for asked in story.nodes() {
             story.status(&asked, "the problem", SOON, |status| {
@@ -202,7 +204,8 @@ fn proxy_keeps_its_route_through_moves_changes_and_the_loss_of_its_servers() {
     let mut changes = router
         .host
         .start(Command::new("ip").args(["-4", "monitor", "route"]).stdout(Stdio::piped()));
-    let (before, mut open) = (story.now(), Vec::new());
+    let before = story.now();
+    let mut open = Vec::new();
     for (node, address) in [("node2", "192.168.0.19"), ("node1", "192.168.0.18")].repeat(10) {
         open = Echo::open(client, vip(8), 4);
         assert_eq!(story.kodo(&["move", "--once", GROUP, node]).code, 0);

@@ -145,7 +145,8 @@ fn durable_writes_survive(story: &Story) {
 #[ignore = "long"]
 fn command_repairs_a_service_that_cannot_start() {
     let story = migrated(CLUSTER);
-    let ((active, other), before) = (story.roles(SLOW), story.now());
+    let (active, other) = story.roles(SLOW);
+    let before = story.now();
     let script = "echo $COLOUR-$(busybox whoami)-$KODO_NODE; echo > /new || exit 7";
     let told = story.run_kodo(&mut command(&story, "shop", &["sh", "-c", script]));
     assert!(
@@ -158,10 +159,8 @@ fn command_repairs_a_service_that_cannot_start() {
     assert_eq!(story.run_kodo(&mut command(&story, "shop", &["typo"])).code, 127);
 
     let mut cat = started(&story, "echo; cat");
-    let (mut input, bytes) = (
-        cat.stdin.take().expect("a pipe"),
-        Vec::from_iter((0..500_000_u32).flat_map(u32::to_le_bytes)),
-    );
+    let mut input = cat.stdin.take().expect("a pipe");
+    let bytes = Vec::from_iter((0..500_000_u32).flat_map(u32::to_le_bytes));
     let sent = bytes.clone();
     std::thread::spawn(move || input.write_all(&sent));
     assert!(cat.wait_with_output().expect("its end").stdout == bytes);
@@ -211,7 +210,8 @@ fn durable_writes_survive_on_xfs() {
 #[ignore = "long"]
 fn hanging_job_is_not_started_twice_and_is_a_problem() {
     let story = migrated(CLUSTER);
-    let (active, before) = (story.serving(SLOW), story.now());
+    let active = story.serving(SLOW);
+    let before = story.now();
     shell(&story, "echo > /data/hang");
     story.says(&active, "job shop/slow is skipped", before, 2 * SLOW);
     has_problem(&story, &active, &["job-failed", "was stopped at its `timeout`", "stuck"]);
@@ -239,7 +239,8 @@ fn job_that_is_due_during_a_deploy_runs_once_afterwards() {
         "[\"-c\", \"until [ $(busybox date +%s) -ge {ready} ]; do sleep 1; done; [ -e /data/index.html ] && exec busybox httpd"
     );
     let original = std::fs::read_to_string(story.cluster_file()).expect("the file");
-    let (desk, with_job) = (Desk::new("due-job", CLUSTER), original.replace("job = [", &job));
+    let desk = Desk::new("due-job", CLUSTER);
+    let with_job = original.replace("job = [", &job);
     let slow = with_job.replace("[\"-c\", \"[ -e /data/index.html ] && exec busybox httpd", &start);
     for text in [with_job, slow] {
         let file = desk.file(&[], "");

@@ -23,7 +23,8 @@ const PRIVATE: &str = "the content of a file that no client requests";
 fn answers(story: &Story, method: &str, token: &str) -> Vec<String> {
     let all: Value = serde_json::from_str(OPENAPI).expect("JSON");
     let routes = all["paths"].as_object().expect("routes").iter();
-    let (node, verb) = (story.admin("node1").address(), method.to_uppercase());
+    let node = story.admin("node1").address();
+    let verb = method.to_uppercase();
     let ask = |(path, _)| {
         let words = format!(
             "--no-fail -X{verb} -w %{{http_code}} --oauth2-bearer {token} http://{node}{path}"
@@ -46,11 +47,13 @@ fn tokens_and_the_lan_reach_no_secret_and_install_nothing() {
         &*format!("files = {:?}", desk.file(&[], "").with_file_name("site")).leak(),
     );
     let key = KEY_LINE.split('"').nth(1).expect("a key");
-    let (own, foreign) = (&*vec![site].leak(), &*vec![site, (key, WITNESS_KEY)].leak());
+    let own = &*vec![site].leak();
+    let foreign = &*vec![site, (key, WITNESS_KEY)].leak();
     let images = [(own, "security"), (own, "security-new"), (foreign, "security-foreign")];
     let [old, new, foreign_image] = images.map(|(words, name)| disk(PAIR.with(words), name));
     let story = Story::on(PAIR.with(own), |options| {
-        (options.disk_image, options.memory_mb) = (Some(old), 256);
+        options.disk_image = Some(old);
+        options.memory_mb = 256;
         options.probe.every *= 10;
     });
 
@@ -95,7 +98,8 @@ fn heartbeats_that_are_signed_with_the_witness_key_are_forged() {
     let story = Story::dark_from(cluster, boot, |_| {});
     story.nodes().iter().for_each(|node| story.lab.power_on(node).expect("power"));
     story.settled();
-    let (view, before) = (story.view("node1"), story.now());
+    let view = story.view("node1");
+    let before = story.now();
     story.lab.power_on(TWIN).expect("power");
     story.says(TWIN, "node2 of cluster", before, SOON);
     counted(&story, "node1", &["forged"], 0, 10);

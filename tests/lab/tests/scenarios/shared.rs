@@ -54,7 +54,8 @@ fn a_preempted_node_cannot_write() {
     let home = tempfile::tempdir().expect("a directory");
     let (target, disks) = target(home.path());
     let story = Story::on(cluster(SHARED), |machines| {
-        (machines.memory_mb, machines.qemu_args) = (MEMORY_MB, disks);
+        machines.memory_mb = MEMORY_MB;
+        machines.qemu_args = disks;
         // A stuck PID 1 occupies one processor. The service writes on with the other.
         machines.qemu_args.extend(["-smp", "2"].map(str::to_owned));
     });
@@ -77,7 +78,8 @@ fn a_preempted_node_cannot_write() {
     let mut kept = story.writes("node1", 0..5);
     crate::disks::shared_disk_is_refused(&story, "node2");
     story.simulate("--fail node1 --join node1");
-    let (port, before) = (story.port("node1"), story.now());
+    let port = story.port("node1");
+    let before = story.now();
     story.drill("node1", "pid1-stuck");
     kept.extend(write(port, 5..u32::MAX));
     story.says("node1", "reservation conflict", before, SOON);

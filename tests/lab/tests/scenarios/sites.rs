@@ -40,9 +40,11 @@ fn nginx_with_tls() {
         });
         Echo::open(&client, (VIP, 143).into(), 10)
     };
-    let (mut open, (active, standby)) = (serves("first"), story.roles(SOON));
+    let mut open = serves("first");
+    let (active, standby) = story.roles(SOON);
 
-    let (text, before) = (std::fs::read_to_string(&configuration).expect("the file"), story.now());
+    let text = std::fs::read_to_string(&configuration).expect("the file");
+    let before = story.now();
     let apply = |text: String| {
         std::fs::write(&configuration, text).expect("written");
         story.kodo(&["apply", "--yes", story.cluster_file()])

@@ -106,8 +106,11 @@ impl Soak<'_> {
 
     /// Takes a step. Returns the longest outage that it may cause, and whether it is a fault.
     fn take(&mut self, step: Step) -> (Duration, bool) {
-        let (story, active, alerts) = (self.story, self.active(), self.monitor.problems().len());
-        let (standby, before) = (story.other(&active), story.now());
+        let story = self.story;
+        let active = self.active();
+        let alerts = self.monitor.problems().len();
+        let standby = story.other(&active);
+        let before = story.now();
         let alerted = || {
             story.waits("an alert", SOON, |_| {
                 (self.monitor.problems().len() > alerts).then_some(())
@@ -192,22 +195,27 @@ fn pair_under_load_has_outages_and_alerts_only_for_its_faults() {
     story.watch(ALERTS);
 
     let free = || monitor.metrics("node1", ["kodo_memory_available_bytes"])[0];
-    let (began, mut random, mut free_when_warm) =
-        (Instant::now(), fastrand::Rng::with_seed(seed), None);
-    let (mut steps, mut previous, mut broken) = (Vec::new(), Duration::ZERO, Vec::new());
+    let began = Instant::now();
+    let mut random = fastrand::Rng::with_seed(seed);
+    let mut free_when_warm = None;
+    let mut steps = Vec::new();
+    let mut previous = Duration::ZERO;
+    let mut broken = Vec::new();
     while began.elapsed() < LENGTH {
         if steps.is_empty() {
             use Step::{Apply, CrossoverCut, Move, PowerLoss, ProxyCrash, ServerLoss};
             steps = vec![Move, Move, Apply, Apply, PowerLoss, ProxyCrash, CrossoverCut, ServerLoss];
             random.shuffle(&mut steps);
         }
-        let (step, since, alerts) = (steps.remove(0), Instant::now(), monitor.problems().len());
+        let step = steps.remove(0);
+        let since = Instant::now();
+        let alerts = monitor.problems().len();
         let (allowed, is_fault) = soak.take(step);
         soak.healthy();
         story.watch(ALERTS);
         let gaps = load.each_ref().map(|clients| clients.longest_gap(since));
-        let (counts, alerts) =
-            (load.each_ref().map(|clients| clients.counts(since)), &monitor.problems()[alerts..]);
+        let counts = load.each_ref().map(|clients| clients.counts(since));
+        let alerts = &monitor.problems()[alerts..];
         println!(
             "seed {seed}, {previous:.0?}: {step:?}: gaps {gaps:.1?}, good and failed {counts:?}, {alerts:?}"
         );

@@ -91,7 +91,8 @@ impl Client {
 
     /// Waits for new acknowledged records. Fails unless the database has them, and all earlier ones.
     pub(crate) fn has_lost_nothing(&mut self, story: &Story, after: &str) {
-        let (before, start) = (self.seen.len().saturating_sub(1), Instant::now());
+        let before = self.seen.len().saturating_sub(1);
+        let start = Instant::now();
         self.seen.extend(self.news.try_iter().flatten());
         let enough = self.seen.len() + RECORDS as usize;
         while self.seen.len() < enough {

@@ -34,7 +34,8 @@ fn group_resumes_after_a_stall_in_maintenance() {
 #[ignore = "long"]
 fn twelve_stalls_of_240_ms_move_nothing() {
     let story = Story::of(PAIR.with(&[("profile = \"lab\"", "profile = \"steady\"")]));
-    let (active, before) = (story.serving(SOON), story.now());
+    let active = story.serving(SOON);
+    let before = story.now();
     for _ in 0..12 {
         story.lab.stall(&active).expect("a node");
         std::thread::sleep(Duration::from_millis(240));

@@ -91,7 +91,8 @@ fn move_keeps_all(story: &Story, client: &Host, [from, to]: [&str; 2], old: &mut
     let mut download = client.enter(|| connect(vip(PROXY).into())).expect("a connection");
     Page::get(&mut download, "/clock", "").expect("the beginning");
     story.simulate(&format!("--move {GROUP}={to}"));
-    let (mut new, before) = (Echo::open(client, vip(ECHO).into(), 20), story.now());
+    let mut new = Echo::open(client, vip(ECHO).into(), 20);
+    let before = story.now();
     // Sorted, so that taking the servers in turn again cannot look like survival.
     new.sort_by(|one, other| one.server.cmp(&other.server));
     story.admin(from).move_group(GROUP, to).expect("accepted");
@@ -225,7 +226,8 @@ fn proxy_beside_balancers_is_moved_drained_and_loses_its_servers() {
 fn unpaced_flood_that_fills_the_table_moves_nothing() {
     let steady = [&WORDS[..], &[("profile = \"lab\"", "profile = \"steady\"")]].concat();
     with_pair(DIRECTORS.with(steady.leak()), 224, |story, client, _, _| {
-        let (mut open, before) = (Echo::open(client, vip(ECHO).into(), 10), story.now());
+        let mut open = Echo::open(client, vip(ECHO).into(), 10);
+        let before = story.now();
         let mut packets = Flood::new(client, vip(FLOWS), Packet::Udp);
         let flood = Running::on(client, move || packets.send(20_000, u32::MAX));
         // Twice as long as a flood excuses unanswered pings.

@@ -31,7 +31,8 @@ impl Drop for FirstTerminal {
 #[test]
 #[ignore = "long"]
 fn the_tutorial_prints_what_it_shows() {
-    let (home, bin) = (tempfile::tempdir().expect("a home"), tempfile::tempdir().expect("a bin"));
+    let home = tempfile::tempdir().expect("a home");
+    let bin = tempfile::tempdir().expect("a bin");
     symlink(kodo_tests_lab::command(), bin.path().join("kodo")).expect("a link");
     let free = TcpListener::bind("127.0.0.1:0").and_then(|socket| socket.local_addr());
     let port = free.expect("a free port").port().to_string();
@@ -42,7 +43,8 @@ fn the_tutorial_prints_what_it_shows() {
         command.current_dir(home.path()).env("PATH", path).env("no_proxy", "*");
         command
     };
-    let (mut wrong, mut running) = (String::new(), None);
+    let mut wrong = String::new();
+    let mut running = None;
     let steps = steps();
     assert!(steps.len() >= 8, "the tutorial has its commands in `console` blocks");
     for (line, shown) in steps {

@@ -74,7 +74,8 @@ fn acknowledged_records_survive() {
 #[ignore = "long"]
 fn node_that_was_replaced_in_a_stall_resets_at_once_and_loses_no_record() {
     let (story, active, heir) = pair(&[]);
-    let (first, before) = (story.port(&active), story.now());
+    let first = story.port(&active);
+    let before = story.now();
     let mut kept = story.writes(&active, 0..20);
     story.simulate_cut_off(&active);
     std::thread::scope(|scope| {
@@ -350,7 +351,8 @@ fn erased_replica_is_rebuilt() {
     }
 
     // On the standby, just before a failover. Nobody serves until the good replica is back.
-    let (standby, active) = (active, other);
+    let standby = active;
+    let active = other;
     story.agree();
     let before = story.now();
     erase_start(&story, &standby);

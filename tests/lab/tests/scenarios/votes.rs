@@ -26,7 +26,8 @@ fn three_nodes_split_and_lose_power() {
     standby_is_alone(&story);
     active_is_alone(&story);
     let active = story.serving(SOON);
-    let (third, last) = (story.other(&active), story.last_other(&active));
+    let third = story.other(&active);
+    let last = story.last_other(&active);
     apart(&story, &Parting::between(&active, &last), &third, STEADY);
     apart(&story, &Parting::one_way(&active, &last), &third, STEADY / 2);
     active_loses_power(&story);
@@ -40,7 +41,8 @@ fn voter_decides_a_split() {
     standby_is_alone(&story);
     active_is_alone(&story);
     let active = story.serving(SOON);
-    let (standby, voter) = (story.other(&active), story.last_other(&active));
+    let standby = story.other(&active);
+    let voter = story.last_other(&active);
     apart(&story, &Parting::between(&active, &standby), &voter, STEADY);
     // The split may have left out another node than before.
     let (active, standby) = story.roles(SOON);
@@ -73,7 +75,8 @@ fn voter_and_active_lose_power() {
     let healed = story.now();
     // After a loss of quorum, either node may be the first to start the group.
     let starts = |node: &str| format!("start {GROUP} on {node}");
-    let (one, other) = (starts(&active), starts(&story.other(&active)));
+    let one = starts(&active);
+    let other = starts(&story.other(&active));
     story.simulate_one_of(&[Way::Documented(&[&one]), Way::Documented(&[&other])]);
     story.lab.heal_all();
     story.serving(SOON);
@@ -107,7 +110,8 @@ fn witness_decides_a_split() {
     assert_eq!(story.takeovers(split), [heir.as_str()]);
 
     // Only one direction is cut, for a long time. There is one owner all the time.
-    let (active, before) = (heir, story.now());
+    let active = heir;
+    let before = story.now();
     let mute = Parting::one_way(&active, &story.other(&active));
     // Both nodes reach the witness.
     story.simulate_one_of(&[Way::Documented(&[]), Way::CutOff(&active)]);
@@ -179,7 +183,8 @@ fn apart(story: &Story, parting: &Parting, third: &str, time: Duration) {
         (status["view"]["members"].as_array()?.len() == 2).then_some(())
     });
     let active = served_by_a_member(story, third);
-    let (view, steady) = (story.view(third), story.now());
+    let view = story.view(third);
+    let steady = story.now();
     story.watch(time);
     assert_eq!(story.view(third), view, "one view all the time");
     story.undisturbed(&active, steady);

@@ -19,8 +19,10 @@ use crate::world::World;
 impl World {
     /// A group that nobody serves, and a machine that could.
     pub(crate) fn unserved(&self) -> Option<(usize, usize)> {
-        let (cluster, now) = (&self.plan.cluster, self.now());
-        let (nodes, groups) = (0..cluster.nodes, 0..cluster.group_count());
+        let cluster = &self.plan.cluster;
+        let now = self.now();
+        let nodes = 0..cluster.nodes;
+        let groups = 0..cluster.group_count();
         let serves = |id: usize, group| {
             self.machines[id].speaks(group, now)
                 && !self.is_unsteady(id)
@@ -81,7 +83,8 @@ impl World {
 
     /// A machine that could serve, is alone, serves nothing, and has no reason for that in its status.
     pub(crate) fn unexplained(&self) -> Option<usize> {
-        let (cluster, now) = (&self.plan.cluster, self.now());
+        let cluster = &self.plan.cluster;
+        let now = self.now();
         (0..cluster.nodes).find(|id| {
             let machine = &self.machines[*id];
             let is_alone = || {
@@ -157,7 +160,8 @@ impl World {
     }
 
     fn could_serve(&self, id: usize, group: usize) -> bool {
-        let (cluster, ills) = (&self.plan.cluster, self.machines[id].ills);
+        let cluster = &self.plan.cluster;
+        let ills = self.machines[id].ills;
         let node = NodeId::from_index(id);
         let is_served = |group: usize| {
             (0..cluster.nodes).any(|id| self.machines[id].holds(group) && !self.is_unsteady(id))
@@ -274,7 +278,8 @@ impl World {
 
     /// The networks on which heartbeats pass from one machine to another.
     fn paths(&self, from: usize, to: usize) -> impl Iterator<Item = Net> {
-        let (cluster, wires) = (&self.plan.cluster, &self.wires);
+        let cluster = &self.plan.cluster;
+        let wires = &self.wires;
         let is_pair = cluster.nodes == 2;
         let lan = wires.carries(Wire::Lan(from), true)
             && wires.carries(Wire::Lan(to), false)

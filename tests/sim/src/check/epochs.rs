@@ -64,7 +64,8 @@ impl Epochs {
         hearing: &Hearing,
     ) -> Found {
         let parted = |old: &NodeId, new: &NodeId| {
-            let (old, new) = (old.index(), new.index());
+            let old = old.index();
+            let new = new.index();
             [(old, new), (id, old), (id, new)]
                 .into_iter()
                 .any(|(a, b)| hearing.parted(now, a, b, MEMORY, machines))

@@ -60,7 +60,8 @@ pub(crate) struct Exclusive {
 
 impl Exclusive {
     pub(crate) fn new(plan: &Plan, bounds: Vec<Bounds>) -> Exclusive {
-        let (groups, machines) = (plan.cluster.group_count(), plan.machines.len());
+        let groups = plan.cluster.group_count();
+        let machines = plan.machines.len();
         Exclusive {
             bounds,
             policy: plan.cluster.policy,
@@ -234,7 +235,9 @@ impl Exclusive {
             Some(since) if now <= self.yields_by(since, group, a, b) + reset => return None,
             Some(since) => format!("and hear each other for {} ms", (now - since).as_millis()),
         };
-        let (a, b, vip) = (Name(a), Name(b), Vip(group));
+        let a = Name(a);
+        let b = Name(b);
+        let vip = Vip(group);
         let role = if self.promotable[group] { " or its role" } else { "" };
         Some(("1", format!("{a} and {b} both have the {vip}{role}, {why}")))
     }

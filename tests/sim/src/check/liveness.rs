@@ -184,7 +184,8 @@ impl Liveness {
             Ok(at) if at == *holders => Ok(now >= *since + self.calm),
             // Events that were under way when the last fault ended may still show.
             _ if after <= self.bound => {
-                (self.placed, self.served) = (None, None);
+                self.placed = None;
+                self.served = None;
                 Ok(false)
             }
             Ok(at) => {

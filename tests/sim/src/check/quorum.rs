@@ -57,7 +57,9 @@ impl Quorum {
             let lasts = self.bounds[id].lease_by_own_clock + SLACK;
             let since = machine.clock.local(now).saturating_sub(lasts);
             if let Some(votes) = self.lacks(since, id, hearing, declared_dead) {
-                let (name, vip, all) = (Name(id), Vip(group), self.cluster.all_votes());
+                let name = Name(id);
+                let vip = Vip(group);
+                let all = self.cluster.all_votes();
                 let text = format!(
                     "{name} answers for the {vip}, but in {lasts:?} it was heard by nodes with {votes} of {all} votes"
                 );

@@ -48,7 +48,8 @@ pub(crate) struct Takeover {
 
 impl Takeover {
     pub(crate) fn new(plan: &Plan, bounds: Vec<Bounds>) -> Takeover {
-        let (groups, machines) = (plan.cluster.group_count(), plan.machines.len());
+        let groups = plan.cluster.group_count();
+        let machines = plan.machines.len();
         Takeover {
             bounds,
             nodes: plan.cluster.nodes,
@@ -117,7 +118,9 @@ impl Takeover {
             let silent = me.clock.local(now).saturating_sub(since) + eye.hearing.queued(id, other);
             let is_unheard_of = self.may_split && self.bound_at[group][other] + silent > now;
             if silent + ROUNDING < wait && !is_unheard_of && !self.left_out(now, id, other, eye) {
-                let (name, old, vip) = (Name(id), Name(other), Vip(group));
+                let name = Name(id);
+                let old = Name(other);
+                let vip = Vip(group);
                 let text = format!(
                     "{name} binds the {vip} {silent:?} after it heard {old} (its last holder) last; W is {wait:?}"
                 );

@@ -44,7 +44,8 @@ impl World {
     /// Whether a machine's replica must serve, once its node may hold the group.
     pub(crate) fn must_serve(&self, id: usize) -> bool {
         let Some(mirror) = &self.mirror else { return true };
-        let (copy, ills) = (&mirror.copies[id], |id: usize| self.machines[id].ills);
+        let copy = &mirror.copies[id];
+        let ills = |id: usize| self.machines[id].ills;
         let has_paused_writes = copy.role == DrbdRole::Frozen
             && self.machines[id].speaks(0, self.now())
             && self.machines[1 - id].decides()
@@ -115,7 +116,8 @@ impl World {
     /// Row: the arbiter has lost its record.
     pub(crate) fn lose_record(&mut self) {
         for copy in self.mirror.iter_mut().flat_map(|mirror| &mut mirror.copies) {
-            (copy.is_named, copy.calm_since) = (false, None);
+            copy.is_named = false;
+            copy.calm_since = None;
         }
     }
 
@@ -134,7 +136,8 @@ impl World {
     /// Whether its volume explains that a machine resets itself.
     pub(crate) fn explains_reset(&self, id: usize, fatal: Fatal) -> bool {
         let Some(mirror) = self.mirror.as_ref().filter(|_| id < 2) else { return false };
-        let [own, other] = [&mirror.copies[id], &mirror.copies[1 - id]];
+        let own = &mirror.copies[id];
+        let other = &mirror.copies[1 - id];
         let is_blocked = own.is_heard_asking || own.blocked_until + super::LOOK * 4 > self.now();
         match fatal {
             // Row: the active node's disk fails.

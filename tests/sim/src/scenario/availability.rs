@@ -26,7 +26,8 @@ fn bound(plan: &Plan) -> Duration {
 /// Checks that writes never stop for longer than `bound` while the first fault lasts, and that the
 /// client is served again as soon.
 fn served_again(plan: &Plan, facts: &Facts, bound: Duration) -> Judged {
-    let (from, until) = (first_from(plan), first_from(plan) + LASTS);
+    let from = first_from(plan);
+    let until = first_from(plan) + LASTS;
     let during = |start: At, end: At| end.min(until).saturating_sub(start.max(from));
     let late = facts.write_gaps.iter().find(|gap| during(gap.start, gap.end) > bound);
     expect(late.is_none(), || format!("no write in {late:?}, {bound:?} are allowed"))?;
@@ -54,7 +55,8 @@ pub(super) const VOLUME_SINGLE_FAULT: Scenario = Scenario {
         let node = draft.rng.index(draft.plan.cluster.nodes);
         let way = draft.rng.pick(&[Way::In, Way::Out, Way::Both]);
         let on = draft.rng.pick(&[On::All, On::Heartbeats]);
-        let (policy, these) = (draft.plan.cluster.policy, Part::only(node));
+        let policy = draft.plan.cluster.policy;
+        let these = Part::only(node);
         let fault = match draft.rng.below(12) {
             0 => Fault::PowerCut(node),
             1 => draft.rng.pick(&[Fault::Stuck(node), Fault::Stall(node), Fault::Pause(node)]),
@@ -97,7 +99,8 @@ pub(super) const VOLUME_WITNESS_STALLS: Scenario = Scenario {
         with_volume(draft);
         let at = draft.moment();
         let stall = draft.rng.pick(&[Fault::WitnessStall, Fault::WitnessPause]);
-        let (from, lasts) = (at + draft.rng.time(ms(0), ms(200)), draft.rng.time(secs(2), secs(9)));
+        let from = at + draft.rng.time(ms(0), ms(200));
+        let lasts = draft.rng.time(secs(2), secs(9));
         draft.fault(at, LASTS, Fault::PowerCut(0));
         draft.fault(from, lasts, stall);
     },
@@ -115,9 +118,11 @@ pub(super) const VOLUME_LATE_WITNESS_LOSS: Scenario = Scenario {
     make: |draft| {
         witness::pair(draft);
         with_volume(draft);
-        let (at, timing) = (draft.moment(), timing(&draft.plan));
+        let at = draft.moment();
+        let timing = timing(&draft.plan);
         let lost = at + timing.deadtime + draft.rng.time(ms(0), timing.deadtime * 3);
-        let (these, those) = (Part::only(0), Part::WITNESS);
+        let these = Part::only(0);
+        let those = Part::WITNESS;
         draft.fault(at, secs(12), cut());
         draft.fault(lost, secs(8), Fault::Apart { these, those, way: Way::Both, on: On::All });
     },

@@ -39,13 +39,15 @@ pub(super) fn with_volume(draft: &mut Draft) {
 
 /// Nothing passes between the two copies.
 pub(super) fn unreplicated() -> Fault {
-    let (these, those) = (Part::only(0), Part::only(1));
+    let these = Part::only(0);
+    let those = Part::only(1);
     Fault::Apart { these, those, way: Way::Both, on: On::Replication }
 }
 
 /// Nothing passes between the two nodes with copies.
 pub(super) fn cut() -> Fault {
-    let (these, those) = (Part::only(0), Part::only(1));
+    let these = Part::only(0);
+    let those = Part::only(1);
     Fault::Apart { these, those, way: Way::Both, on: On::All }
 }
 
@@ -365,7 +367,8 @@ pub(super) const VOLUME_AMID_FAULTS: Scenario = Scenario {
             };
             draft.fault(at, lasts, fault);
             if draft.rng.chance(200) {
-                let (when, to) = (draft.rng.time(ms(0), lasts), draft.rng.index(2));
+                let when = draft.rng.time(ms(0), lasts);
+                let to = draft.rng.index(2);
                 let order = draft.rng.pick(&[Wish::Move(to), Wish::Move(to), Wish::Reboot]);
                 draft.ask(at + when, who, order);
             }

@@ -35,11 +35,10 @@ pub(super) const FENCE_SPLIT: Scenario = Scenario {
         pair(draft);
         let at = draft.moment();
         let lasts = draft.rng.time(secs(5), secs(12));
-        let (these, those) = (Part::only(0), Part::only(1));
-        let (way, on) = (
-            draft.rng.pick(&[Way::Both, Way::Out, Way::In]),
-            draft.rng.pick(&[On::All, On::Heartbeats]),
-        );
+        let these = Part::only(0);
+        let those = Part::only(1);
+        let way = draft.rng.pick(&[Way::Both, Way::Out, Way::In]);
+        let on = draft.rng.pick(&[On::All, On::Heartbeats]);
         draft.fault(at, lasts, Fault::Apart { these, those, way, on });
     },
     judge: |plan, facts, story| {

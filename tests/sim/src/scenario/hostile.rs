@@ -35,7 +35,8 @@ pub(super) const FORGED: Scenario = Scenario {
 pub(super) fn judge_forged(plan: &Plan, facts: &Facts, _: &Story) -> Judged {
     let begun = facts.begun(0, first_from(plan), plan.healed).count();
     expect(begun == 0, || format!("{begun} tenures began, none was due"))?;
-    let (sent, counted) = (facts.forged, facts.counted);
+    let sent = facts.forged;
+    let counted = facts.counted;
     expect(counted * 10 >= sent * 9, || {
         format!("{sent} forged frames were sent, {counted} counted")
     })

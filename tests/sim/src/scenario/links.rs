@@ -195,7 +195,8 @@ pub(super) const FLAPPING_NIC: Scenario = Scenario {
         draft.fault(at, period * 40, Fault::Flap(wire, period));
     },
     judge: |plan, facts, _| {
-        let (from, window) = (first_from(plan), timing(plan).deadtime * 10);
+        let from = first_from(plan);
+        let window = timing(plan).deadtime * 10;
         let starts: Vec<_> = facts.begun(0, from, plan.healed).map(|tenure| tenure.from).collect();
         for pair in starts.windows(2) {
             let gap = pair[1] - pair[0];

@@ -14,7 +14,8 @@ pub(super) const POWER_LOSS_MANY: Scenario = Scenario {
         draft.fault(at, secs(8), Fault::PowerCut(0));
     },
     judge: |plan, facts, _| {
-        let (from, bound) = (first_from(plan), many_bound(plan));
+        let from = first_from(plan);
+        let bound = many_bound(plan);
         expect(facts.holder(0, from - ms(1)) == Some(0), || {
             "node1 should have had the VIP when it happened".into()
         })?;
@@ -260,7 +261,8 @@ pub(super) const MUTUAL_STANDBY: Scenario = Scenario {
                 format!("the survivor should have group {}: {after:?}", group + 1)
             })?;
             let begun = facts.begun(group, episode.from, plan.healed + secs(60));
-            let (begun, due) = (begun.count(), if group == who { 2 } else { 0 });
+            let begun = begun.count();
+            let due = if group == who { 2 } else { 0 };
             expect(begun == due, || {
                 format!("group {} moved {begun} times, {due} were due", group + 1)
             })?;
@@ -318,7 +320,8 @@ pub(super) const STANDSTILL_MANY: Scenario = Scenario {
         draft.fault(at, lasts, fault);
     },
     judge: |plan, facts, _| {
-        let (episode, bound) = (&plan.episodes[0], many_bound(plan));
+        let episode = &plan.episodes[0];
+        let bound = many_bound(plan);
         let first = facts.begun(0, episode.from, episode.from + bound).next();
         let due = episode.until - episode.from > bound;
         expect(!due || first.is_some_and(|tenure| tenure.machine != 0), || {
@@ -360,8 +363,8 @@ pub(super) const BIG_CLUSTER: Scenario = Scenario {
         draft.plan.cluster.private = draft.rng.chance(150);
         let at = draft.moment();
         for _ in 0..draft.rng.range(1, 6) {
-            let (from, lasts) =
-                (at + draft.rng.time(ms(0), secs(5)), draft.rng.time(ms(100), secs(4)));
+            let from = at + draft.rng.time(ms(0), secs(5));
+            let lasts = draft.rng.time(ms(100), secs(4));
             let fault = super::random::any_fault(draft);
             draft.fault(from, lasts, fault);
         }

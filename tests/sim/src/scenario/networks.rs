@@ -17,7 +17,9 @@ pub(super) const UDP_PATH: Scenario = Scenario {
             nodes => draft.cluster(nodes, Policy::Quorum),
         }
         let file = &mut draft.plan.cluster;
-        (file.udp, file.private, file.baud) = (true, false, None);
+        file.udp = true;
+        file.private = false;
+        file.baud = None;
         let at = draft.moment();
         let faults = [Fault::PowerCut(0), Fault::Cut(Wire::Lan(0)), Fault::Pause(0)];
         let fault = draft.rng.pick(&faults);
@@ -41,7 +43,8 @@ pub(super) const TWO_LANS: Scenario = Scenario {
     name: "two-lans",
     make: |draft| {
         draft.cluster(3, Policy::Quorum);
-        (draft.plan.cluster.inside, draft.plan.cluster.private) = (true, true);
+        draft.plan.cluster.inside = true;
+        draft.plan.cluster.private = true;
         let at = draft.moment();
         let inside = Fault::Cut(Wire::Private(0));
         let faults =
@@ -50,7 +53,8 @@ pub(super) const TWO_LANS: Scenario = Scenario {
         draft.fault(at, secs(6), fault);
     },
     judge: |plan, facts, _| {
-        let (from, bound) = (first_from(plan), many_bound(plan) + ms(150));
+        let from = first_from(plan);
+        let bound = many_bound(plan) + ms(150);
         let outside = facts.begun(0, from, from + bound).next().map(|tenure| tenure.machine);
         let inside = facts.inside.iter().find(|(at, ..)| (from..from + bound).contains(at));
         let inside = inside.map(|(_, machine, _)| *machine);
@@ -69,18 +73,22 @@ pub(super) const MANY_GROUPS: Scenario = Scenario {
         // The longest interval, because each heartbeat has 31 receivers.
         draft.profile("lab");
         let file = &mut draft.plan.cluster;
-        (file.private, file.pings) = (false, false);
+        file.private = false;
+        file.pings = false;
         let group = |n| GroupPlan { prefer: vec![n % SPARE, SPARE], ..GroupPlan::default() };
         file.groups = (0..GROUPS).map(group).collect();
         for machine in &mut draft.plan.machines {
             // All are there for the first view, so that no group begins on the spare.
-            (machine.power_on, machine.boot) = (Some(Duration::ZERO), secs(1));
+            machine.power_on = Some(Duration::ZERO);
+            machine.boot = secs(1);
         }
-        let (at, who) = (draft.moment(), draft.rng.index(SPARE));
+        let at = draft.moment();
+        let who = draft.rng.index(SPARE);
         draft.fault(at, secs(4), Fault::PowerCut(who));
     },
     judge: |plan, facts, _| {
-        let (from, bound) = (first_from(plan), many_bound(plan));
+        let from = first_from(plan);
+        let bound = many_bound(plan);
         (0..GROUPS).try_for_each(|group| {
             let [home, spare] = plan.cluster.prefer(group)[..] else { unreachable!("two nodes") };
             let moves = plan.episodes[0].fault == Fault::PowerCut(home);

@@ -196,7 +196,8 @@ pub(super) const STANDBY_AMID_FAULTS: Scenario = Scenario {
             _ => None,
         };
         let out = plan.episodes.iter().find_map(out).unwrap_or_default();
-        let (from, until) = (asked(plan, Wish::Standby(out)), asked(plan, Wish::Online(out)));
+        let from = asked(plan, Wish::Standby(out));
+        let until = asked(plan, Wish::Online(out));
         for group in 0..2 {
             let mut begun = facts.begun(group, from + ms(500), until);
             let begun = begun.find(|tenure| tenure.machine == out);

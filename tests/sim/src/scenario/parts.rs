@@ -104,7 +104,8 @@ pub(super) const ASYMMETRIC_THREE: Scenario = Scenario {
     },
     judge: |plan, facts, _| {
         let episode = &plan.episodes[0];
-        let (from, until) = (episode.from, episode.until);
+        let from = episode.from;
+        let until = episode.until;
         let begun = facts.begun(0, from, until).count();
         expect(begun <= 1, || format!("{begun} tenures began under one lasting cut"))?;
         let holders = facts.holders(0, until - ms(20)).count();
@@ -227,7 +228,8 @@ pub(super) const SWINGING_PART: Scenario = Scenario {
         let mut at = draft.moment();
         let part = a_part(draft, nodes);
         for _ in 0..draft.rng.range(2, 8) {
-            let (gone, back) = (draft.rng.time(ms(30), ms(2500)), draft.rng.time(ms(30), ms(2500)));
+            let gone = draft.rng.time(ms(30), ms(2500));
+            let back = draft.rng.time(ms(30), ms(2500));
             draft.split(at, gone, part);
             at += gone + back;
         }

@@ -110,7 +110,8 @@ pub(super) const SPARE_HAS_ROOM: Scenario = Scenario {
             Fault::PowerCut(group) => group,
             _ => 0,
         };
-        let (one, two) = (failed(0), failed(1));
+        let one = failed(0);
+        let two = failed(1);
         let at = |episode: usize| plan.episodes[episode].from + bound;
         let holder = facts.holder(one, at(0));
         expect(holder == Some(3), || {

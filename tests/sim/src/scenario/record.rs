@@ -26,7 +26,8 @@ fn with_arbiter(draft: &mut Draft) -> (At, Fault) {
 
 fn recorded(draft: &mut Draft) -> At {
     with_volume(draft);
-    (draft.plan.cluster.disks, draft.plan.cluster.witness_state) = (true, true);
+    draft.plan.cluster.disks = true;
+    draft.plan.cluster.witness_state = true;
     // Beyond three slow writes to state partitions.
     draft.moment() + secs(14)
 }
@@ -57,7 +58,8 @@ pub(super) const VOLUME_ARBITER_DOWN: Scenario = Scenario {
     name: "volume-arbiter-down",
     make: |draft| {
         let (at, arbiter) = with_arbiter(draft);
-        let (dead, lasts) = (draft.rng.index(2), draft.rng.time(secs(3), secs(90)));
+        let dead = draft.rng.index(2);
+        let lasts = draft.rng.time(secs(3), secs(90));
         draft.fault(at + secs(1), lasts + secs(25), Fault::PowerCut(dead));
         draft.fault(at, lasts, arbiter);
     },

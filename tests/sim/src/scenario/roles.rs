@@ -71,7 +71,8 @@ pub(super) const ROLE_LOST: Scenario = Scenario {
     },
     judge: |plan, facts, _| {
         moved_on(plan, facts)?;
-        let (from, until) = (first_from(plan), plan.healed);
+        let from = first_from(plan);
+        let until = plan.healed;
         let begun = facts.begun(0, from, until).count();
         expect(begun == 1, || format!("{begun} tenures began, one was due"))
     },

@@ -16,8 +16,10 @@ pub(super) fn routed(draft: &mut Draft) -> At {
     let router =
         RouterPlan { delay: draft.rng.time(ms(20), ms(800)), compares_med: draft.rng.chance(600) };
     let file = &mut draft.plan.cluster;
-    (file.router, file.agents, file.auto_failback, file.watchdog) =
-        (Some(router), nodes, false, secs(20));
+    file.router = Some(router);
+    file.agents = nodes;
+    file.auto_failback = false;
+    file.watchdog = secs(20);
     draft.moment() + secs(4)
 }
 
@@ -46,7 +48,8 @@ pub(super) fn waited_at_most(plan: &Plan, facts: &Facts, bound: Duration) -> Jud
 pub(super) const ROUTED_MOVES: Scenario = Scenario {
     name: "routed-moves",
     make: |draft| {
-        let (at, nodes) = (routed(draft), draft.plan.cluster.nodes);
+        let at = routed(draft);
+        let nodes = draft.plan.cluster.nodes;
         for (turn, to) in (0..4).zip(1..) {
             draft.ask(at + secs(8) * turn, 0, Wish::Move(to % nodes));
         }
@@ -88,7 +91,8 @@ pub(super) const ROUTED_FAILURE: Scenario = Scenario {
         draft.fault(at, secs(10), fault);
     },
     judge: |plan, facts, _| {
-        let (from, timing) = (first_from(plan), timing(plan));
+        let from = first_from(plan);
+        let timing = timing(plan);
         let withdrawn = timing.deadtime + BFD + ms(100);
         let failover = many_bound(plan) + router_delay(plan);
         let bound = match plan.episodes[0].fault {
@@ -168,10 +172,12 @@ pub(super) const SPEAKER_DEAF: Scenario = Scenario {
 pub(super) const ROUTED_AMID_FAULTS: Scenario = Scenario {
     name: "routed-amid-faults",
     make: |draft| {
-        let (at, nodes) = (routed(draft), draft.plan.cluster.nodes);
+        let at = routed(draft);
+        let nodes = draft.plan.cluster.nodes;
         draft.plan.cluster.servers = Some(2);
         for _ in 0..6 {
-            let (node, to) = (draft.rng.index(nodes), draft.rng.index(nodes));
+            let node = draft.rng.index(nodes);
+            let to = draft.rng.index(nodes);
             let faults = [
                 Fault::PowerCut(node),
                 Fault::Stuck(node),
@@ -180,11 +186,9 @@ pub(super) const ROUTED_AMID_FAULTS: Scenario = Scenario {
                 Fault::NoServers(node),
                 Fault::Operator(node, Wish::Move(to)),
             ];
-            let (fault, from, lasts) = (
-                draft.rng.pick(&faults),
-                draft.rng.time(ms(0), secs(15)),
-                draft.rng.time(ms(100), secs(12)),
-            );
+            let fault = draft.rng.pick(&faults);
+            let from = draft.rng.time(ms(0), secs(15));
+            let lasts = draft.rng.time(ms(100), secs(12));
             draft.fault(at + from, lasts, fault);
         }
     },

@@ -15,7 +15,8 @@ use crate::servers::{INTERVAL, POLL, TIMEOUT};
 /// Returns a time by which the cluster has settled.
 fn with_servers(draft: &mut Draft, fall: u8) -> At {
     let at = routed(draft);
-    (draft.plan.cluster.servers, draft.plan.cluster.auto_failback) = (Some(fall), true);
+    draft.plan.cluster.servers = Some(fall);
+    draft.plan.cluster.auto_failback = true;
     // A group with a proxy promotes it, as a hot standby.
     draft.plan.cluster.groups =
         vec![GroupPlan { promotable: draft.rng.chance(500), ..GroupPlan::default() }];

@@ -22,7 +22,8 @@ pub(super) const SERVICE_CRASH: Scenario = Scenario {
     },
     judge: |plan, facts, _| {
         let threshold = usize::from(plan.cluster.migration_threshold);
-        let (from, crashes) = (first_from(plan), plan.episodes.len());
+        let from = first_from(plan);
+        let crashes = plan.episodes.len();
         let left = facts.begun(0, from, plan.healed).any(|tenure| tenure.machine == 1);
         expect(left == (crashes >= threshold), || {
             format!("{crashes} crashes, threshold {threshold}; left node1: {left}")

@@ -281,7 +281,8 @@ pub(super) const TWINS_AND_PARTS: Scenario = Scenario {
         draft.plan.cluster.private = false;
         draft.plan.cluster.baud = None;
         let order = draft.some(3, 3);
-        let (twin_of, others) = (order[0], [order[1], order[2]]);
+        let twin_of = order[0];
+        let others = [order[1], order[2]];
         let mut twin = draft.plan.machines[twin_of].clone();
         twin.power_on = Some(draft.moment());
         twin.boot = draft.rng.time(ms(500), ms(3000));
@@ -310,7 +311,8 @@ pub(super) const REVOLVING_CUT: Scenario = Scenario {
             let step = draft.rng.time(deadtime / 10, deadtime * 8 / 5);
             let pair = draft.some(3, 2);
             let late = draft.rng.time(ms(0), deadtime / 8);
-            let (a, b) = (Part::only(pair[0]), Part::only(pair[1]));
+            let a = Part::only(pair[0]);
+            let b = Part::only(pair[1]);
             draft.fault(at + late, step, apart(a, b));
             if draft.rng.chance(200) {
                 let third = 3 - pair[0] - pair[1];

@@ -39,7 +39,9 @@ impl Chain {
 
     /// The rules of this chain, and of all chains that its jumps reach.
     pub(crate) fn all_rules<'a>(&'a self, chains: &'a [Chain]) -> Vec<&'a Rule> {
-        let (mut unread, mut names, mut all) = (vec![self], BTreeSet::new(), Vec::new());
+        let mut unread = vec![self];
+        let mut names = BTreeSet::new();
+        let mut all = Vec::new();
         while let Some(chain) = unread.pop() {
             for rule in &chain.rules {
                 if let Verdict::Jump(name) | Verdict::Goto(name) = &rule.verdict
@@ -66,8 +68,8 @@ impl Chain {
         chains: &[Chain],
         packets: &Packets,
     ) -> Result<Vec<Decision>, TooComplex> {
-        let (mut walk, scope) =
-            (Walk { chains, decisions: Vec::new(), steps: 0 }, vec![self.scope(packets)]);
+        let mut walk = Walk { chains, decisions: Vec::new(), steps: 0 };
+        let scope = vec![self.scope(packets)];
         walk.chain(self, scope.clone(), None, 0)?;
         let rule = Rule::policy(&self.place, self.drops);
         let is_final =
@@ -94,8 +96,8 @@ impl Walk<'_> {
             if self.steps > STEPS || depth > DEPTH {
                 return Err(TooComplex);
             }
-            let (matching, unknown) =
-                (std::slice::from_ref(&rule.packets), rule.unknown.as_ref().or(doubt));
+            let matching = std::slice::from_ref(&rule.packets);
+            let unknown = rule.unknown.as_ref().or(doubt);
             let packets = common(&scope, matching);
             if packets.is_empty() {
                 continue;
@@ -134,7 +136,8 @@ pub(crate) fn judge(
     decisions: &[Decision],
     packets: &[Packets],
 ) -> Result<[Vec<Packets>; 2], TooComplex> {
-    let (mut rest, mut judged) = (packets.to_vec(), [Vec::new(), Vec::new()]);
+    let mut rest = packets.to_vec();
+    let mut judged = [Vec::new(), Vec::new()];
     for decision in decisions.iter().filter(|decision| decision.rule.unknown.is_none()) {
         let matched = common(&rest, &decision.packets);
         if !matched.is_empty() {

@@ -103,7 +103,8 @@ impl Packets {
         if self.and(other).is_none() {
             return vec![self.clone()];
         }
-        let (mut parts, mut rest) = (Vec::new(), self.clone());
+        let mut parts = Vec::new();
+        let mut rest = self.clone();
         // Each field splits off the packets that first differ from `other` in that field.
         for (field, values) in other.0.iter().enumerate() {
             let mut outside = rest.clone();

@@ -98,7 +98,8 @@ impl Ranges {
 
     /// All numbers up to `u128::MAX` that are not in this set.
     pub(crate) fn complement(&self) -> Self {
-        let (mut gaps, mut next) = (Vec::new(), Some(0));
+        let mut gaps = Vec::new();
+        let mut next = Some(0);
         for (first, last) in self.iter() {
             gaps.extend(next.zip(first.checked_sub(1)));
             next = last.checked_add(1);
@@ -108,9 +109,12 @@ impl Ranges {
 
     /// The numbers that are in both sets.
     pub(crate) fn and(&self, other: &Self) -> Self {
-        let (mut own, mut others, mut common) = (&self.0[..], &other.0[..], Vec::new());
+        let mut own = &self.0[..];
+        let mut others = &other.0[..];
+        let mut common = Vec::new();
         while let (&[(own_first, own_last), ..], &[(other_first, other_last), ..]) = (own, others) {
-            let (first, last) = (own_first.max(other_first), own_last.min(other_last));
+            let first = own_first.max(other_first);
+            let last = own_last.min(other_last);
             common.extend((first <= last).then_some((first, last)));
             if own_last < other_last { own = &own[1..] } else { others = &others[1..] }
         }

@@ -112,7 +112,8 @@ impl Rule {
     pub(crate) fn policy(place: &Place, drops: bool) -> Self {
         let (verdict, verb) =
             if drops { (Verdict::Drop, "drop") } else { (Verdict::Accept, "accept") };
-        let (place, text) = (place.clone(), format!("the policy to {verb}"));
+        let place = place.clone();
+        let text = format!("the policy to {verb}");
         Self { place, text, verdict, is_policy: true, ..Self::default() }
     }
 

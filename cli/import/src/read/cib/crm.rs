@@ -294,7 +294,8 @@ fn scored(words: &[Word]) -> (Option<String>, Vec<Word>) {
         "inf" | "infinity" => "INFINITY",
         _ => score,
     };
-    let (score, behind) = (score.to_owned(), behind.to_owned());
+    let score = score.to_owned();
+    let behind = behind.to_owned();
     match behind.is_empty() {
         true => drop(words.remove(0)),
         false => words[0].text = behind,

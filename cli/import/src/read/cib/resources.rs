@@ -364,7 +364,8 @@ impl<'a> Reader<'a> {
         let mut parameters: Vec<_> = pairs.iter().filter_map(numbered).collect();
         parameters.sort_by_key(|(number, _)| *number);
         let arguments: Vec<&str> = parameters.iter().map(|(_, value)| value.peek()).collect();
-        let (scripts, draft) = (&mut self.scripts, &mut self.draft);
+        let scripts = &mut self.scripts;
+        let draft = &mut self.draft;
         let mut service = scripts.service(draft, id, (class, kind), &arguments, &node.place)?;
         parameters.iter().for_each(|(_, value)| _ = value.take());
         let (words, probe) = self.actions(node, service.recipe);

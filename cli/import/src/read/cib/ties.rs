@@ -87,7 +87,9 @@ impl<'a> Reader<'a> {
         let ids = units.iter().enumerate();
         let ids = ids.flat_map(|(at, unit)| unit.ids.iter().map(move |id| (*id, at)));
         let by_id: BTreeMap<&str, usize> = ids.collect();
-        let (mut ties, mut in_sets, mut orders) = (Vec::new(), Vec::new(), Vec::new());
+        let mut ties = Vec::new();
+        let mut in_sets = Vec::new();
+        let mut orders = Vec::new();
         for rule in rules {
             let known = operands(rule).into_iter().filter(|(id, _)| !self.fences.contains(*id));
             let known = known.filter_map(|(id, role)| Some((*by_id.get(id)?, role)));
@@ -192,7 +194,8 @@ impl<'a> Reader<'a> {
 /// Adds the stickiness of another group, and the settings that the merged group lacks.
 fn add_settings(merged: &mut Group, other: &Group) {
     if [merged.failback, other.failback].contains(&Some(Failback::Manual)) {
-        (merged.failback, merged.stickiness) = (Some(Failback::Manual), None);
+        merged.failback = Some(Failback::Manual);
+        merged.stickiness = None;
     } else {
         let both = merged.stickiness.into_iter().chain(other.stickiness);
         merged.stickiness = both.reduce(u32::saturating_add).map(|sum| sum.min(STICKINESS_MAX));

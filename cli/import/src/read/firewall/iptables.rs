@@ -50,7 +50,9 @@ fn is_ipv6((path, text): File<'_>) -> bool {
 /// last table has no `COMMIT`.
 pub(super) fn read(file @ (path, text): File<'_>) -> Result<Vec<Chain>, Fault> {
     let is_ipv4 = !is_ipv6(file);
-    let (mut chains, mut table, mut last) = (Vec::<Chain>::new(), None, Place::new(path, 1));
+    let mut chains = Vec::<Chain>::new();
+    let mut table = None;
+    let mut last = Place::new(path, 1);
     for (place, line) in text::numbered(path, text).filter(|(_, line)| !line.starts_with('#')) {
         // With `--counters`, a rule begins with `[PACKETS:BYTES]`.
         let counted = line.strip_prefix('[').and_then(|line| line.split_once(']'));
@@ -124,8 +126,10 @@ fn subject(option: &str) -> Option<Subject> {
 /// Parses the options of one rule, which follow the name of its chain. The caller sets its place
 /// and text.
 fn parse_rule(words: &[&str]) -> Rule {
-    let (mut rule, mut words) = (Rule::default(), words.iter().copied().peekable());
-    let (mut target, mut is_negated) = ("", false);
+    let mut rule = Rule::default();
+    let mut words = words.iter().copied().peekable();
+    let mut target = "";
+    let mut is_negated = false;
     while let Some(option) = words.next() {
         if option == "!" {
             is_negated = true;
@@ -142,7 +146,10 @@ fn parse_rule(words: &[&str]) -> Rule {
         match (option, value) {
             ("-m" | "--match", name) if is_in(PLAIN_MATCHES, name) => {}
             _ if is_in(IGNORED, option) => {}
-            ("-j" | "--jump", name) => (target, rule.verdict) = (name, verdict(name)),
+            ("-j" | "--jump", name) => {
+                target = name;
+                rule.verdict = verdict(name);
+            }
             ("-g" | "--goto", name) => rule.verdict = Verdict::Goto(name.to_owned()),
             ("--to-source" | "--to", to)
                 if target == "SNAT"

@@ -71,7 +71,8 @@ pub(super) fn read(
     reader.read_file(file, Within::File, 0)?;
     reader.report_untranslated_rules(file);
     reader.limit_uses_of_sets()?;
-    let (mut chains, mut count) = (Vec::new(), 0);
+    let mut chains = Vec::new();
+    let mut count = 0;
     for (mut chain, statements) in reader.chains {
         for statement in &statements {
             // The caller refuses so many.
@@ -363,7 +364,9 @@ impl Reader<'_, '_> {
             self.chains.iter().position(|(chain, _)| chain.table == table && chain.name == name);
         known.unwrap_or_else(|| {
             let is_ipv4 = (!table.starts_with("inet ")).then(|| !table.starts_with("ip6 "));
-            let (place, table, name) = (place.clone(), table.to_owned(), name.to_owned());
+            let place = place.clone();
+            let table = table.to_owned();
+            let name = name.to_owned();
             self.chains
                 .push((Chain { place, table, name, is_ipv4, ..Chain::default() }, Vec::new()));
             self.chains.len() - 1
@@ -380,10 +383,8 @@ impl Reader<'_, '_> {
                 // The families `ip`, `ip6` and `inet`.
                 let is_ip = chain.table.starts_with('i');
                 chain.hook = Some(if is_ip { hook(kind, name) } else { Hook::Other });
-                (chain.priority, chain.drops) = (
-                    priority(rest.get(1..).unwrap_or_default()),
-                    chain.drops || rest.contains(&"drop"),
-                );
+                chain.priority = priority(rest.get(1..).unwrap_or_default());
+                chain.drops = chain.drops || rest.contains(&"drop");
             }
             ["policy", policy] => chain.drops = *policy != "accept",
             ["comment", _] => {}

@@ -67,7 +67,8 @@ impl Source {
             let may_continue =
                 joins || definition(bare.map_or(line, |parts| parts.1.trim())).is_some();
             let begun = line.strip_suffix('\\').filter(|rest| may_continue && !has_comment(rest));
-            let (line, more) = (begun.map_or(line, str::trim), begun.is_some());
+            let line = begun.map_or(line, str::trim);
+            let more = begun.is_some();
             if joins && let Some(last) = self.lines.last_mut() {
                 // A multi-line definition keeps its line breaks where it is used.
                 last.text.push('\n');

@@ -25,7 +25,8 @@ pub(super) fn read(draft: &mut Draft, block: &Statement) {
 /// `[to] NETWORK via|gw ROUTER [dev INTERFACE]`, with the pairs in any order. The router's address
 /// identifies the port.
 fn parse(words: &[Value]) -> Option<(Option<Cidr>, IpAddr)> {
-    let (mut to, mut via) = (None, None);
+    let mut to = None;
+    let mut via = None;
     let mut words = words.iter().map(Value::peek);
     while let Some(word) = words.next() {
         match word {
@@ -36,7 +37,8 @@ fn parse(words: &[Value]) -> Option<(Option<Cidr>, IpAddr)> {
             _ => return None,
         }
     }
-    let (to, via) = (to?, via?);
+    let to = to?;
+    let via = via?;
     let width = if via.is_ipv4() { 32 } else { 128 };
     let (address, prefix) = match to.split_once('/') {
         _ if matches!(to, "default" | "default6") => return Some((None, via)),

@@ -61,12 +61,14 @@ pub(super) fn doubt_only_server(draft: &mut Draft, balancer: &Balancer) {
 
 /// `ADDRESS[-LAST] PORT`, from the word at `from`. `LAST` replaces the last byte of an IPv4 address.
 fn endpoints(line: &Statement, from: usize) -> Vec<(&Statement, Result<Endpoint, &'static str>)> {
-    let (host, port) = (line.take(from), line.take(from + 1));
+    let host = line.take(from);
+    let port = line.take(from + 1);
     let range = host.split_once('-').and_then(|(first, last)| {
         let Endpoint { address: IpAddr::V4(first), port } = Endpoint::of(first, port).ok()? else {
             return None;
         };
-        let ([a, b, c, first], last) = (first.octets(), last.parse::<u8>().ok()?);
+        let [a, b, c, first] = first.octets();
+        let last = last.parse::<u8>().ok()?;
         let each = move |d| (line, Ok(Endpoint { address: [a, b, c, d].into(), port }));
         (first <= last).then(|| (first..=last).map(each).collect())
     });

@@ -31,7 +31,8 @@ pub(super) struct Directive {
 impl Directive {
     fn parse(place: Place, line: &str) -> Option<Self> {
         let mut chars = text::uncommented(line).chars().peekable();
-        let (mut options, mut values) = (Vec::new(), Vec::new());
+        let mut options = Vec::new();
+        let mut values = Vec::new();
         while let Some(first) = chars.find(|c| !c.is_whitespace()) {
             let mut word = String::new();
             if first == '"' {
@@ -106,7 +107,8 @@ fn included<'a>(line: &Directive, files: &[File<'a>]) -> Option<File<'a>> {
 
 /// The paths of all files that `roots` include, directly or not.
 pub(super) fn parts(roots: &[File<'_>], files: &[File<'_>]) -> BTreeSet<String> {
-    let (mut parts, mut open) = (BTreeSet::new(), roots.to_vec());
+    let mut parts = BTreeSet::new();
+    let mut open = roots.to_vec();
     while let Some(file) = open.pop() {
         let found = lines(file).filter_map(|line| included(&line, files));
         open.extend(found.filter(|(path, _)| parts.insert((*path).to_owned())));
@@ -120,7 +122,8 @@ pub(super) fn parse(
     file: File<'_>,
     files: &[File<'_>],
 ) -> Result<Vec<Directive>, Fault> {
-    let (mut top, mut open): (Vec<Directive>, Vec<Directive>) = (Vec::new(), Vec::new());
+    let mut top: Vec<Directive> = Vec::new();
+    let mut open: Vec<Directive> = Vec::new();
     let mut readers = vec![lines(file)];
     let mut count = 0;
     while let Some(reader) = readers.last_mut() {

@@ -46,7 +46,9 @@ fn route(
     let mut conditions = Conditions::default();
     let own = block.inner.iter().rfind(|line| line.name == "ignorecase");
     conditions.ignore_case = own.map_or(defaults.ignore_case, Directive::is_on);
-    let (mut backends, mut target, mut keys) = (Vec::new(), Words::new(), Words::new());
+    let mut backends = Vec::new();
+    let mut target = Words::new();
+    let mut keys = Words::new();
     for line in &block.inner {
         match line.name.as_str() {
             "disabled" if line.is_on() => return refuse(line, "it was disabled"),
@@ -124,8 +126,12 @@ fn redirect(line: &Directive) -> Result<Words, Refusal> {
 fn backend(draft: &mut Draft, block: &Directive, defaults: Defaults<'_>) -> Option<Backend> {
     let is_named = |top: &&Directive| top.name == "backend" && top.values == block.values;
     let named = defaults.top.iter().find(is_named).into_iter().flat_map(|top| &top.inner);
-    let (mut host, mut number, mut tls, mut disabled) = (None, None, false, false);
-    let (mut priority, mut timeout) = (PRIORITY, defaults.timeout);
+    let mut host = None;
+    let mut number = None;
+    let mut tls = false;
+    let mut disabled = false;
+    let mut priority = PRIORITY;
+    let mut timeout = defaults.timeout;
     for line in named.chain(&block.inner) {
         match line.name.as_str() {
             "address" => host = Some(line.value()),
@@ -153,7 +159,8 @@ fn backend(draft: &mut Draft, block: &Directive, defaults: Defaults<'_>) -> Opti
                 "a server needs a numeric address and a port: a placeholder is marked REPLACE";
             draft.lost(&block.place, &was, why);
             // A network for documentation (RFC 5737), with one address for each line.
-            let (last, number) = (block.place.line % 254 + 1, number.unwrap_or(80));
+            let last = block.place.line % 254 + 1;
+            let number = number.unwrap_or(80);
             format!("\"203.0.113.{last}:{number}\"   # REPLACE: the address of {was}")
         }
     };
@@ -164,7 +171,9 @@ fn backend(draft: &mut Draft, block: &Directive, defaults: Defaults<'_>) -> Opti
 }
 
 fn session(draft: &mut Draft, block: &Directive, keys: &mut Words) {
-    let (mut kind, mut id, mut ttl) = (String::new(), "", TTL);
+    let mut kind = String::new();
+    let mut id = "";
+    let mut ttl = TTL;
     for line in &block.inner {
         match line.name.as_str() {
             "type" => kind = line.value().to_ascii_lowercase(),

@@ -88,7 +88,9 @@ pub fn unfit_haproxy_lines(text: &str) -> Vec<(usize, String)> {
 /// Rewrites the `haproxy.cfg` at this old path to work on a node, and adds a frontend for the
 /// health check. Records its listeners and servers, and carries over the files that it names.
 pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
-    let ((start, text), mut out, mut servers) = (site.tree.read(path), String::new(), Vec::new());
+    let (start, text) = site.tree.read(path);
+    let mut out = String::new();
+    let mut servers = Vec::new();
     // The value of a setting in the `global` section.
     let global = |key: &str| {
         lines(&text).find_map(|(_, _, section, words)| {
@@ -96,7 +98,8 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
         })
     };
     let bases = ["crt-base", "ca-base"].map(|key| global(key).unwrap_or("/"));
-    let (mut section_lines, mut has_default_check) = (Vec::new(), false);
+    let mut section_lines = Vec::new();
+    let mut has_default_check = false;
     for (number, line, section, words) in lines(&text) {
         if words.first().is_some_and(|word| is_in(SECTIONS, word)) {
             section_lines = section_after(&text, number);

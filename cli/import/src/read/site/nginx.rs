@@ -41,8 +41,13 @@ struct Statement {
 
 /// Splits a configuration into statements, in one flat list. Comments and quotes are removed.
 fn statements(text: &str) -> Vec<Statement> {
-    let (mut all, mut words, mut word, mut quote) = (Vec::new(), Vec::new(), None::<String>, None);
-    let (mut chars, mut start, mut line) = (text.char_indices().peekable(), None, 1);
+    let mut all = Vec::new();
+    let mut words = Vec::new();
+    let mut word = None::<String>;
+    let mut quote = None;
+    let mut chars = text.char_indices().peekable();
+    let mut start = None;
+    let mut line = 1;
     while let Some((at, c)) = chars.next() {
         line += usize::from(c == '\n');
         match c {
@@ -50,7 +55,10 @@ fn statements(text: &str) -> Vec<Statement> {
             _ if quote == Some(c) => quote = None,
             _ if quote.is_some() => word.get_or_insert_default().push(c),
             '#' if word.is_none() => while chars.next_if(|(_, next)| *next != '\n').is_some() {},
-            '"' | '\'' if word.is_none() => (quote, word) = (Some(c), Some(String::new())),
+            '"' | '\'' if word.is_none() => {
+                quote = Some(c);
+                word = Some(String::new());
+            }
             // `${name}` is a variable.
             '{' | '}' if word.as_ref().is_some_and(|begun| c == '}' || begun.ends_with('$')) => {
                 word.get_or_insert_default().push(c);
@@ -269,7 +277,9 @@ fn add_module(site: &mut Site<'_>, path: &str) -> String {
 /// Rewrites one file and, recursively, the files that it includes. Collects findings in `seen`.
 /// `depth` counts the nested includes.
 fn adapt_file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
-    let ((start, text), mut out, mut done) = (site.tree.read(path), String::new(), 0);
+    let (start, text) = site.tree.read(path);
+    let mut out = String::new();
+    let mut done = 0;
     let all = statements(&text);
     let count = |end| all.iter().filter(|statement| statement.end == end).count();
     if count('{') != count('}') {
@@ -283,8 +293,8 @@ fn adapt_file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
     }
     let secure = with_ssl_on(&all);
     for (position, Statement { words, end, span, line }) in all.into_iter().enumerate() {
-        let (place, words) =
-            (Place { line, ..start.clone() }, Vec::from_iter(words.iter().map(String::as_str)));
+        let place = Place { line, ..start.clone() };
+        let words = Vec::from_iter(words.iter().map(String::as_str));
         let mut new = text[span.clone()].to_owned();
         let is_data = seen
             .blocks
@@ -347,7 +357,8 @@ fn adapt_file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
 
 /// The positions in `all` of the directives whose own block has `ssl on`.
 fn with_ssl_on(all: &[Statement]) -> BTreeSet<usize> {
-    let (mut open, mut secure) = (Vec::<Vec<usize>>::new(), BTreeSet::new());
+    let mut open = Vec::<Vec<usize>>::new();
+    let mut secure = BTreeSet::new();
     for (position, statement) in all.iter().enumerate() {
         match statement.end {
             '{' => open.push(Vec::new()),

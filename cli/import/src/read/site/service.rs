@@ -44,7 +44,8 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place) {
         if let Member::Service(known) = member
             && known.recipe == recipe
         {
-            (known.port, known.is_carried) = (Some(port), true);
+            known.port = Some(port);
+            known.is_carried = true;
             return known.words.extend(words);
         }
     }
@@ -104,7 +105,8 @@ fn add_on_all_nodes(draft: &mut Draft, mut service: Service, homes: &[usize]) {
         service.words.push(("mode", quoted("everywhere")));
         return group.members.insert(0, Member::Service(service));
     }
-    let (name, place) = (draft.fresh(&format!("all-{}", service.name)), service.place.clone());
+    let name = draft.fresh(&format!("all-{}", service.name));
+    let place = service.place.clone();
     for home in homes {
         let group = draft.groups[*home].name.clone();
         let keys =

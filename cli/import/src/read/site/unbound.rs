@@ -11,17 +11,17 @@ const FILES: &str =
 /// Rewrites the file at the old path `main` and its includes to work on a node, and carries over
 /// the files that they name. Makes Unbound listen on loopback for the health check.
 pub(super) fn adapt(site: &mut Site<'_>, main: &str) {
-    let (mut files, mut interfaces) = (vec![main.to_owned()], Vec::new());
+    let mut files = vec![main.to_owned()];
+    let mut interfaces = Vec::new();
     site.port = 53;
     while let Some(path) = files.pop() {
-        let ((start, text), mut out) = (site.tree.read(&path), String::new());
+        let (start, text) = site.tree.read(&path);
+        let mut out = String::new();
         for (number, line) in (1..).zip(text.lines()) {
             let (key, value) = uncommented(line).split_once(':').unwrap_or_default();
-            let (place, value, mut change) = (
-                Place { line: number, ..start.clone() },
-                value.trim().trim_matches(['"', '\'']),
-                None,
-            );
+            let place = Place { line: number, ..start.clone() };
+            let value = value.trim().trim_matches(['"', '\'']);
+            let mut change = None;
             match key {
                 "include" | "include-toplevel" => files.extend(site.carry_over(&place, value)),
                 "port" if let Ok(port @ 1..) = value.parse() => site.port = port,

@@ -15,7 +15,8 @@ pub(super) fn resolve(
     network: &Network,
     chains: &mut [Chain],
 ) -> BTreeSet<(Place, String)> {
-    let (mut reported, mut virtual_macs) = (BTreeSet::new(), BTreeSet::new());
+    let mut reported = BTreeSet::new();
+    let mut virtual_macs = BTreeSet::new();
     let knows_all = network.lans().all(|lan| lan.interface.is_some());
     for rule in chains.iter_mut().flat_map(|chain| &mut chain.rules) {
         for Interfaces { side, is_negated, names } in rule.interfaces.clone() {

@@ -35,7 +35,8 @@ impl Writer<'_> {
             let all = [all
                 .with(Field::Port, Ranges::span(first.into(), last.into()))
                 .with(Field::Translated, Ranges::of([0]))];
-            let ([admitted, _], [allowed, denied]) = (judge(old, &all)?, judge(&new, &all)?);
+            let [admitted, _] = judge(old, &all)?;
+            let [allowed, denied] = judge(&new, &all)?;
             let rule = |verdict| Rule {
                 place: place.clone(),
                 text: format!("{name} port {first}"),

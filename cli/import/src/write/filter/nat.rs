@@ -49,7 +49,8 @@ impl Writer<'_> {
             self.add_sources(&decision, &ports, &mut sources);
         }
         for position in 0..ports.len() {
-            let (port, host) = (&ports[position], Ranges::host(ports[position].to.address));
+            let port = &ports[position];
+            let host = Ranges::host(ports[position].to.address);
             // One-to-one NAT fits if all traffic of a VIP goes to one host, and no other host uses
             // that VIP.
             let is_whole = port.to.port.is_none()
@@ -141,8 +142,8 @@ impl Writer<'_> {
         let vips = Vec::from_iter(
             self.draft.vips().filter(|vip| vip.address.is_ipv4() == to.address.is_ipv4()).cloned(),
         );
-        let (addresses, mut found) =
-            (Ranges::of(vips.iter().map(|vip| number(vip.address))), Vec::new());
+        let addresses = Ranges::of(vips.iter().map(|vip| number(vip.address)));
+        let mut found = Vec::new();
         let names_vips = addresses.covers(&rule.packets[Field::To]);
         for vip in vips {
             // A rule for an interface means the addresses of that interface.
@@ -280,7 +281,8 @@ impl Writer<'_> {
                 "source NAT depends only on addresses and LANs",
             );
         }
-        let (count, mut is_partial) = (sources.len(), false);
+        let count = sources.len();
+        let mut is_partial = false;
         for (packets, lan) in packets
             .iter()
             .flat_map(|packets| packets[Field::Out].numbers().map(move |lan| (packets, lan)))

@@ -50,7 +50,8 @@ impl Writer<'_> {
         for (position, chain) in chains.iter().enumerate() {
             let later =
                 Vec::from_iter(chains[position + 1..].iter().map(|chain| chain.scope(&all)));
-            let (own, mut passed) = (self.flatten(chain, hook)?, Vec::new());
+            let own = self.flatten(chain, hook)?;
+            let mut passed = Vec::new();
             self.report_defaults(chain, hook, &own);
             for mut decision in own {
                 if decision.has_certain_verdict(&Verdict::Accept) {
@@ -115,9 +116,10 @@ impl Writer<'_> {
     /// Selects the `old` decisions that become tables, limited to packets that are not translated.
     /// Reports the others as unneeded or not expressible.
     pub(super) fn expressible_decisions(&mut self, hook: Hook, old: &[Decision]) -> Vec<Decision> {
-        let (is_input, direct) =
-            (hook == Hook::Input, [Packets::default().with(Field::Translated, Ranges::of([0]))]);
-        let (mut new, mut allowed_later) = (Vec::new(), Vec::new());
+        let is_input = hook == Hook::Input;
+        let direct = [Packets::default().with(Field::Translated, Ranges::of([0]))];
+        let mut allowed_later = Vec::new();
+        let mut new = Vec::new();
         for decision @ Decision { rule, .. } in old.iter().rev() {
             let packets = common(&decision.packets, &direct);
             // A drop needs a table if a later rule allows its packets. On input it may need one

@@ -24,7 +24,8 @@ pub(super) fn assign(network: &mut Network, draft: &mut Draft, gateway: Option<I
     for at in 0..network.ports.len() {
         let mut used = network.nets();
         used.extend(network.taken.iter().copied().map(Net::host));
-        let (port, taken) = (&mut network.ports[at], &mut network.taken);
+        let port = &mut network.ports[at];
+        let taken = &mut network.taken;
         port.ends = vec![End::default(); draft.nodes.len()];
         from_files(port, draft, &others);
         let fallback = Net::placeholder(&used).filter(|_| !port.crossover || port.udp);

@@ -203,7 +203,8 @@ pub(super) fn settle(network: &Network, draft: &mut Draft) {
                 format!("its prefix length is that of its network, /{}, not /{old}", net.of.prefix);
             vip.remark(Weight::Different, &vip.place.clone(), why);
         }
-        (vip.prefix, vip.outside) = (Some(net.of.prefix), own.is_none());
+        vip.prefix = Some(net.of.prefix);
+        vip.outside = own.is_none();
         let why = "it is the network or broadcast address, if the prefix length is";
         (!net.takes(vip.address)).then(|| format!("{why} /{}", net.of.prefix))
     });

@@ -17,7 +17,8 @@ pub(super) fn add(network: &mut Network, draft: &mut Draft) {
     let addresses = network.machines.iter();
     let addresses =
         addresses.map(|node| NodeAddress { node: Some(node.name.clone()), address: node.address });
-    let (addresses, place) = (addresses.collect(), Place::new("--machine", 1));
+    let addresses = addresses.collect();
+    let place = Place::new("--machine", 1);
     let given = Medium { traffic: Traffic::Other, interface: None, addresses, place };
     network.described = find(network, &given).unwrap_or(0);
     attach(network, draft, network.described, &given);

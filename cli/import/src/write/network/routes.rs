@@ -82,7 +82,8 @@ fn add_placeholders(port: &mut Port, taken: &mut BTreeSet<IpAddr>, gateway: bool
         let Some(router) = router.filter(|_| gateway || port.routed) else { continue };
         taken.insert(router);
         if gateway {
-            (end.gateways, end.gateway_guessed) = (vec![router], true);
+            end.gateways = vec![router];
+            end.gateway_guessed = true;
             continue;
         }
         for other in nets.iter().filter(|other| !other.of.overlaps(&own.of)) {

@@ -82,7 +82,8 @@ fn node(cluster: &str, key: u8, n: u8, boot: u64) -> Node {
 #[test]
 fn a_split_reads_like_a_story() {
     let mut room = Room::open();
-    let (mut one, mut two) = (node("web", 1, 0, 7), node("web", 1, 1, 8));
+    let mut one = node("web", 1, 0, 7);
+    let mut two = node("web", 1, 1, 8);
     for asker in [&mut one, &mut two] {
         assert!(!room.ask(asker, false) && !room.ask(asker, false));
     }

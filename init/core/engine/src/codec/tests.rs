@@ -129,7 +129,8 @@ fn round_trip() {
 
 #[test]
 fn either_key_opens_and_the_first_signs() {
-    let (old, new) = (Key([7; 32]), Key([9; 32]));
+    let old = Key([7; 32]);
+    let new = Key([9; 32]);
     let with = |keys: &[Key]| {
         let mut config = testing::config(0);
         config.keys = keys.iter().cloned().collect();

@@ -276,7 +276,8 @@ impl Engine {
             Authority::None => {
                 if self.views.note_short(true) {
                     let cluster = self.electorate_without(next.written_off);
-                    let (votes, of) = (cluster.weight(desired), cluster.total());
+                    let votes = cluster.weight(desired);
+                    let of = cluster.total();
                     self.outbox.log(Event::NoQuorum { heard: desired, votes, of });
                 }
                 return false;

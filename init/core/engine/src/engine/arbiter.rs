@@ -121,7 +121,8 @@ impl Engine {
 
     /// Encodes the question that goes out now.
     pub(super) fn question(&mut self) -> crate::witness::WitnessFrame {
-        let (now, side) = (self.schedule.now, self.side(self.schedule.now));
+        let now = self.schedule.now;
+        let side = self.side(self.schedule.now);
         let requests = self.witness_requests();
         match &mut self.witness {
             Some(witness) => witness.client.ask_with(now, side, requests),

@@ -23,7 +23,8 @@ impl Engine {
     pub(super) fn forget_failures(&mut self) {
         for id in self.config.group_ids() {
             let group = &mut self.groups[id.index()];
-            (group.failures, group.retries) = (0, 0);
+            group.failures = 0;
+            group.retries = 0;
             if group.banned_for != BanCause::Taken {
                 self.unban(id);
             }
@@ -39,7 +40,8 @@ impl Engine {
         if now >= group.banned_at + timeout {
             group.retries = 0;
         }
-        (group.banned_until, group.banned_for) = (Some(until), BanCause::Failure);
+        group.banned_until = Some(until);
+        group.banned_for = BanCause::Failure;
         group.banned_at = now;
         if news {
             self.outbox.log(Event::Banned { group: id, until: Some(until) });
@@ -73,7 +75,8 @@ impl Engine {
         } else if group.failures > 0 {
             self.schedule.set(Timer::Run, group.failed_at + file.failure_timeout);
         }
-        let (until, cause) = (group.banned_until, group.banned_for);
+        let until = group.banned_until;
+        let cause = group.banned_for;
         if cleaned {
             group.retries = 0;
             self.unblock(now, id);
@@ -88,7 +91,8 @@ impl Engine {
         match self.retry_at(id) {
             Some(at) if now >= at => {
                 let group = &mut self.groups[id.index()];
-                (group.banned_until, group.retries) = (None, group.retries.saturating_add(1));
+                group.banned_until = None;
+                group.retries = group.retries.saturating_add(1);
                 self.outbox.log(Event::Retrying { group: id, attempt: group.retries });
                 self.changed();
             }

@@ -75,7 +75,8 @@ impl Beats {
 
     /// Requests an extra heartbeat on all paths, because something changed.
     pub(super) fn urge(&mut self) {
-        (self.urgent, self.answers) = (u8::MAX, false);
+        self.urgent = u8::MAX;
+        self.answers = false;
     }
 
     /// Requests an extra heartbeat on these paths that confirms one just heard.
@@ -176,7 +177,8 @@ impl Engine {
         let burst = interval * (limits::EXTRA_BEATS - 1);
         let own = self.own_paths().fold(0, |all, path| all | 1 << path.0);
         self.beats.urgent &= own & !self.outbox.paths();
-        let (mut paths, mut wide) = (0, false);
+        let mut paths = 0;
+        let mut wide = false;
         for (n, path) in self.config.paths.iter().enumerate() {
             if self.beats.urgent & (1 << n) == 0 {
                 continue;

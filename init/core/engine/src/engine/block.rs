@@ -29,7 +29,8 @@ impl Engine {
     /// Marks a group as blocked. Nothing of it is started or stopped any more.
     pub(super) fn block(&mut self, now: Now, id: GroupId) {
         let group = &mut self.groups[id.index()];
-        (group.phase, group.since) = (Phase::Blocked, now);
+        group.phase = Phase::Blocked;
+        group.since = now;
         group.redo = None;
         self.changed();
     }

@@ -35,7 +35,8 @@ impl Engine {
             if self.alive(node).is_some() || self.gone(now, node).is_some_and(is_harmless) {
                 continue;
             }
-            let (powers_off, wait) = (self.may_power_off(node), self.fence_wait(node));
+            let powers_off = self.may_power_off(node);
+            let wait = self.fence_wait(node);
             let absent = &mut self.grants.absent[node.index()];
             // The wait is chosen once. A change that both nodes see could make both due at once.
             let at = if powers_off {

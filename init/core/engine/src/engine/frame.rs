@@ -186,9 +186,11 @@ impl Engine {
 
     /// Takes over the content of a fresh heartbeat, and handles its immediate consequences.
     fn believe(&mut self, arrival: &Arrival, beat: &Beat, standpoint: Standpoint) {
-        let (now, sender) = (arrival.now, beat.core.sender);
+        let now = arrival.now;
+        let sender = beat.core.sender;
         let registers = &self.registers;
-        let (me, groups) = (self.config.me, self.config.groups.len());
+        let me = self.config.me;
+        let groups = self.config.groups.len();
         let reported = Reported::new(beat, me, self.boot, groups, |tag| registers.group(tag));
         let old = self.incarnation(sender);
         let left =

@@ -26,7 +26,8 @@ pub(super) struct Wellness {
 impl Wellness {
     /// Takes a reading.
     fn read(&mut self, now: Now, health: Health) {
-        (self.reading, self.read_at) = (health, Some(now));
+        self.reading = health;
+        self.read_at = Some(now);
     }
 
     /// Applies the damping. Returns when to call again.
@@ -52,7 +53,8 @@ impl Wellness {
             false => limits::WELL_AFTER,
         };
         if now >= since + wait {
-            (self.reported, self.doubt) = (health, None);
+            self.reported = health;
+            self.doubt = None;
             // The latest reading may be even worse, or better.
             return Some(now);
         }

@@ -26,7 +26,8 @@ impl Engine {
         if overdue >= self.punctuality() && overdue > self.recent_delay(now) {
             self.lateness.delay = (now, overdue);
         }
-        let (timing, lateness) = (&self.config.timing, &mut *self.lateness);
+        let timing = &self.config.timing;
+        let lateness = &mut *self.lateness;
         // Always log a stall of `warntime` or more. Shorter stalls are rate-limited.
         if overdue >= timing.warntime
             || (overdue >= timing.keepalive / 2 && now >= lateness.quiet_until)
@@ -42,7 +43,8 @@ impl Engine {
         if self.holds_any()
             && let Some(end) = self.lease_end()
         {
-            let (margin, smallest) = (end.saturating_sub(now), &mut self.lateness.margins[0]);
+            let margin = end.saturating_sub(now);
+            let smallest = &mut self.lateness.margins[0];
             *smallest = Some(smallest.map_or(margin, |old| old.min(margin)));
         }
     }

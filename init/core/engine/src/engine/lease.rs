@@ -94,7 +94,8 @@ impl Engine {
         };
         // The view may have been installed before this node noticed the peer's restart.
         if member && !incarnation.joined && beat.core.view == self.views.view() {
-            (incarnation.joined, incarnation.suspect) = (true, true);
+            incarnation.joined = true;
+            incarnation.suspect = true;
             self.grants.absent[peer.index()].gone = None;
         }
         if !member || !incarnation.joined {
@@ -160,7 +161,8 @@ impl Engine {
     /// The newest send time for which a deciding set, this node included, granted that heartbeat or
     /// a newer one. `None` if it would not extend the lease.
     fn agreed_on(&self) -> Option<Now> {
-        let (cluster, mut with) = (self.electorate(), NodeSet::only(self.config.me));
+        let cluster = self.electorate();
+        let mut with = NodeSet::only(self.config.me);
         self.renewals().into_iter().find_map(|(sent, node)| {
             with = with.with(node);
             (cluster.authority(with) == Authority::Own).then_some(sent)
@@ -247,7 +249,8 @@ impl Engine {
     /// When a member stops renewing the lease if nothing more arrives from it.
     pub(super) fn renews_until(&self, node: NodeId) -> Option<Now> {
         let incarnation = self.incarnation(node)?;
-        let (renewed, interval) = (incarnation.renewed?, self.interval(node));
+        let renewed = incarnation.renewed?;
+        let interval = self.interval(node);
         Some(match self.is_answered() {
             true => renewed + interval + PATIENCE,
             // The heartbeats of a member that receives nothing stay fresh for longer than a lease.

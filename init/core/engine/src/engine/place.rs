@@ -283,7 +283,8 @@ impl Engine {
         let clone = self.is_clone(group);
         let (unfit, scores) = self.promotions(group, members);
         let unfit = unfit.union(self.old_copies(group, members));
-        let (me, own) = (self.config.me, &self.groups[n]);
+        let me = self.config.me;
+        let own = &self.groups[n];
         let word = |node: NodeId| self.reported(node).and_then(|reported| reported.groups[n]);
         let has = |node: &NodeId| *node == me || word(*node).is_some();
         let banned = |node: &NodeId| self.is_banned_on(*node, group);

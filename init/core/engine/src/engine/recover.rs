@@ -48,7 +48,8 @@ impl Engine {
             self.advance(now, id);
         } else if active {
             let group = &mut self.groups[id.index()];
-            (group.phase, group.reason) = (Phase::Starting, Reason::Recover);
+            group.phase = Phase::Starting;
+            group.reason = Reason::Recover;
             self.redo_from(now, id, self.place_in(id, resource));
             self.advance(now, id);
         }
@@ -70,7 +71,9 @@ impl Engine {
         let group = &mut self.groups[id.index()];
         let earlier = group.redo.map_or(at, |redo| redo.min(at));
         group.redo = Some(earlier);
-        (group.phase, group.since, group.reason) = (Phase::Starting, now, Reason::Recover);
+        group.phase = Phase::Starting;
+        group.since = now;
+        group.reason = Reason::Recover;
         self.changed();
     }
 

@@ -111,7 +111,8 @@ impl Replica {
     }
 
     fn doubt(&mut self, now: Now) {
-        (self.is_current, self.is_mounting) = (false, false);
+        self.is_current = false;
+        self.is_mounting = false;
         self.doubted_at = now;
         self.recorded.claim = None;
     }
@@ -159,9 +160,11 @@ impl Engine {
             let resource = self.config.resource_ids().find(is_volume);
             let group = resource.and_then(|resource| self.group_of(resource));
             let pair = group.map_or(NodeSet::EMPTY, |id| self.config.replicas(id));
-            let (me, arbiter) = (self.config.me, self.config.arbiter(pair));
+            let me = self.config.me;
+            let arbiter = self.config.arbiter(pair);
             let replica = &mut self.replicas[n];
-            (replica.resource, replica.group) = (resource.unwrap_or(replica.resource), group);
+            replica.resource = resource.unwrap_or(replica.resource);
+            replica.group = group;
             replica.partner = pair.without(me).lowest().filter(|_| pair.contains(me));
             replica.arbiter = arbiter;
             if arbiter.is_none() && group.is_some() {
@@ -355,7 +358,8 @@ impl Engine {
     /// if nothing waits for that: it got there by `vouch`, for a resync, by the partner's consent, or
     /// because the other disk has failed.
     fn end_recorded_right(&mut self, n: usize, partner: NodeId, may_write: bool) {
-        let (me, replica) = (self.config.me, &self.replicas[n]);
+        let me = self.config.me;
+        let replica = &self.replicas[n];
         let recorded = &replica.recorded;
         let is_alone = replica.own.state == CopyState::Alone;
         let is_ahead = replica.own.is_ahead && replica.own.state == CopyState::Unsure;
@@ -372,7 +376,8 @@ impl Engine {
         let claim = recorded.claimable(replica.is_current).filter(|_| claims);
         let recalls = (is_alone || (asks && replica.is_current)) && !recorded.is_over(partner);
         if (claim, recalls) != (recorded.claim, replica.recalls) {
-            (self.replicas[n].recorded.claim, self.replicas[n].recalls) = (claim, recalls);
+            self.replicas[n].recorded.claim = claim;
+            self.replicas[n].recalls = recalls;
             self.beats.urge();
         }
     }
@@ -381,7 +386,8 @@ impl Engine {
     fn answer_replica(&mut self, now: Now, n: usize, id: GroupId, partner: NodeId) {
         let Replica { asked_at, answered_at, timed, recorded, .. } = self.replicas[n];
         let Some(asked_at) = asked_at else {
-            (self.replicas[n].answered_at, self.replicas[n].is_wait_logged) = (None, false);
+            self.replicas[n].answered_at = None;
+            self.replicas[n].is_wait_logged = false;
             return;
         };
         if let Some(again) = answered_at.map(|at| at + limits::ANSWER_AGAIN).filter(|at| now < *at)
@@ -438,7 +444,8 @@ impl Engine {
     /// What keeps the local replica of a mirrored volume from serving, or from surviving a failure.
     pub fn replica_risk(&self, resource: ResourceId) -> Option<ReplicaRisk> {
         let replica = self.replicas.iter().find(|replica| replica.is(resource))?;
-        let (recorded, partner) = (&replica.recorded, replica.partner?);
+        let recorded = &replica.recorded;
+        let partner = replica.partner?;
         let is_silent = replica.arbiter.is_some() && !self.hears_arbiter(replica);
         match replica.own.state {
             CopyState::Unusable => None,

@@ -36,7 +36,8 @@ impl Engine {
                         return;
                     }
                     if own.phase == Phase::Running {
-                        (own.phase, own.since) = (Phase::Starting, now);
+                        own.phase = Phase::Starting;
+                        own.since = now;
                     }
                     self.bar_for_stranger(group);
                 }
@@ -113,7 +114,8 @@ impl Engine {
     /// other machine. The ban ends with the conflict.
     fn bar_for_stranger(&mut self, id: GroupId) {
         let group = &mut self.groups[id.index()];
-        (group.banned_until, group.banned_for) = (Some(limits::LONGEST), BanCause::Taken);
+        group.banned_until = Some(limits::LONGEST);
+        group.banned_for = BanCause::Taken;
         self.changed();
     }
 

@@ -75,7 +75,8 @@ impl Engine {
 
     /// Whether a node's present incarnation has had the newest known tenure of a group.
     pub(super) fn is_last_holder(&self, node: NodeId, id: GroupId) -> bool {
-        let (group, me) = (&self.groups[id.index()], self.config.me);
+        let group = &self.groups[id.index()];
+        let me = self.config.me;
         let tenure = self.claim_of(node, id).tenure;
         tenure > 0
             && Some((tenure, node)) >= group.newest_other(me).max(Some((group.claim.tenure, me)))

@@ -243,19 +243,25 @@ impl Engine {
     pub(super) fn begin(&mut self, now: Now, id: GroupId, cause: Cause) {
         let reason = cause.reason();
         let group = &mut self.groups[id.index()];
-        (group.phase, group.since, group.reason) = (Phase::Starting, now, reason);
+        group.phase = Phase::Starting;
+        group.since = now;
+        group.reason = reason;
         self.changed();
         let is_restart = self.is_last_holder(self.config.me, id);
         if self.is_clone(id) {
             return self.outbox.log(Event::Starting { group: id, epoch: 0, reason });
         }
-        let (epoch, me) = (self.views.next_epoch(), self.config.me);
+        let epoch = self.views.next_epoch();
+        let me = self.config.me;
         let resumes = self.would_resume(id);
         let over = self.groups[id.index()].newest_other(me);
         let group = &mut self.groups[id.index()];
         group.claim = Claim { hold: Hold::Holding, tenure: epoch, over };
-        (group.yielding, group.release_by, group.kept) = (false, None, None);
-        (group.is_interrupted, group.suspended_until) = (false, None);
+        group.yielding = false;
+        group.release_by = None;
+        group.kept = None;
+        group.is_interrupted = false;
+        group.suspended_until = None;
         let released = |node: NodeId| {
             let reported = self.reported(node);
             self.is_member(node)
@@ -271,7 +277,8 @@ impl Engine {
                 let gone = self.gone(now, from).unwrap_or(Gone::Silent);
                 let removed = self.grants.absent[from.index()].evidence;
                 let mut evidence = removed.unwrap_or_else(|| self.evidence(now, from, gone));
-                (evidence.gone, evidence.ping) = (gone, self.ping_age(now));
+                evidence.gone = gone;
+                evidence.ping = self.ping_age(now);
                 if gone == Gone::Silent && self.alive(from).is_none() {
                     evidence.silent = self.silent(now, from);
                 }
@@ -289,7 +296,9 @@ impl Engine {
             group.claim.hold = Hold::Releasing;
         }
         group.redo = None;
-        (group.phase, group.since, group.reason) = (Phase::Stopping, now, reason);
+        group.phase = Phase::Stopping;
+        group.since = now;
+        group.reason = reason;
         self.outbox.log(Event::Stopping { group: id, reason });
         self.changed();
     }
@@ -440,7 +449,9 @@ impl Engine {
         }
         if next.is_none() {
             let group = &mut self.groups[id.index()];
-            (group.phase, group.since, group.yielding) = (Phase::Idle, now, false);
+            group.phase = Phase::Idle;
+            group.since = now;
+            group.yielding = false;
             self.outbox.log(Event::Stopped { group: id });
             self.changed();
         }

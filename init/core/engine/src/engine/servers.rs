@@ -59,7 +59,9 @@ impl Servers {
             self.improved_at = now;
         }
         let Some((own, (best, _))) = self.own.zip(best) else {
-            (self.gives_way, self.worse_since, self.due_at) = (false, None, None);
+            self.gives_way = false;
+            self.worse_since = None;
+            self.due_at = None;
             return;
         };
         if !self.gives_way {
@@ -186,7 +188,8 @@ mod tests {
     /// lowest count never changes.
     #[test]
     fn a_return_that_another_node_hides_earns_one_more_round() {
-        let (round, since) = (Now::from_secs(4), Now::from_secs(100));
+        let round = Now::from_secs(4);
+        let since = Now::from_secs(100);
         let own = Unserved { certainly: 1, possibly: 1, round, is_hasty: false };
         let mut servers = Servers::default();
         servers.compare(Now::ZERO, [0, 1].into_iter());

@@ -95,7 +95,8 @@ impl Engine {
         };
         self.others().filter(|rival| *rival != node).filter(is_rival).any(|rival| {
             // Bit sets of groups: `own` for the side of `node`, `theirs` for the rival's side.
-            let (own, theirs) = (self.prospects(node), self.prospects(rival));
+            let own = self.prospects(node);
+            let theirs = self.prospects(rival);
             // Heartbeats do not show whether a stopped group that is unmanaged or in maintenance
             // would resume. So compare only the `sure` groups, unless those are equal.
             let sure = !self.stopped_pinned_groups();

@@ -49,7 +49,8 @@ fn an_engine_takes_a_sixteenth_of_the_stack_of_pid_1_at_most() {
 #[test]
 fn a_node_outside_the_view_is_clear_when_nobody_owes_it() {
     let mut engine = Engine::new(testing::config(0), BootId(1), 1, Now::ZERO);
-    let (peer, at) = (NodeId(1), Now::from_secs(3));
+    let peer = NodeId(1);
+    let at = Now::from_secs(3);
     engine.grants.give(at, NodeId(1), Now::ZERO);
     let clear_at = at + engine.grants.light;
     assert!(!engine.is_clear(clear_at - Now::from_millis(1), peer, false));
@@ -158,7 +159,8 @@ fn what_is_owed_by_the_old_file_stays_owed() {
     let guarded = |yes: bool| move |config: &mut Config| config.groups[1].guarded = yes;
     // The first guarded group comes with the new file.
     let mut engine = staged(guarded(true));
-    let (light, guard) = (engine.grants.light, engine.grants.guarded);
+    let light = engine.grants.light;
+    let guard = engine.grants.guarded;
     assert_eq!(engine.grants.longest, light);
     engine = switched(engine);
     assert_eq!(engine.grants.longest, guard, "it needs a longer wait from now on");

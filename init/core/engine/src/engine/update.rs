@@ -390,7 +390,8 @@ impl Engine {
             }
         }
         *self.update.left_file = Some(old.file_hash);
-        let (hash, before) = (self.config.file_hash, old.file_hash);
+        let hash = self.config.file_hash;
+        let before = old.file_hash;
         self.outbox.push(Queued::Adopted(hash));
         self.outbox.log(Event::Adopted { hash, before });
         self.stop_dropped(now);
@@ -422,8 +423,10 @@ impl Engine {
                 |at| is.members.iter().position(|member| later(at).any(|old| old == member));
             group.redo = group.redo.and_then(position);
             if parts.contains(*from) {
-                (group.failures, group.banned_until) = (0, None);
-                (group.unguarded, group.unplaced) = (false, false);
+                group.failures = 0;
+                group.banned_until = None;
+                group.unguarded = false;
+                group.unplaced = false;
             }
         }
     }

@@ -173,7 +173,8 @@ impl Views {
     /// Proposes a view, whose epoch is newer than all known ones.
     pub(super) fn propose(&mut self, now: Now, ballot: View) {
         self.see(ballot.epoch);
-        (self.ballot, self.ballot_since) = (Some(ballot), now);
+        self.ballot = Some(ballot);
+        self.ballot_since = now;
     }
 
     /// Withdraws this node's proposal or vote. A pledge stays.
@@ -238,13 +239,16 @@ impl Views {
     /// Begins a graceful shutdown, unless the node has left already.
     pub(super) fn begin_leaving(&mut self, now: Now) {
         if self.role != MemberState::Left {
-            (self.role, self.leaving_since, self.ballot) = (MemberState::Leaving, now, None);
+            self.role = MemberState::Leaving;
+            self.leaving_since = now;
+            self.ballot = None;
         }
     }
 
     /// Starts over as after a boot, because the duplicate of this node is gone.
     pub(super) fn observe_again(&mut self) {
-        (self.role, self.lonely) = (MemberState::Observer, Lonely::default());
+        self.role = MemberState::Observer;
+        self.lonely = Lonely::default();
     }
 
     /// Records an epoch that others know.
@@ -257,7 +261,8 @@ impl Views {
         self.pledge(ballot);
         self.agreed = ballot.epoch;
         self.see(ballot.epoch);
-        (self.ballot, self.ballot_since) = (Some(ballot), now);
+        self.ballot = Some(ballot);
+        self.ballot_since = now;
     }
 
     /// Counts the votes of nodes that come back by a view from this vote on, because other nodes
@@ -279,9 +284,12 @@ impl Views {
     }
 
     pub(super) fn install(&mut self, now: Now, view: View) {
-        (self.view, self.view_since) = (Some(view), now);
-        (self.written_off, self.pledged) = (view.written_off, None);
-        (self.ballot, self.torn_since) = (None, None);
+        self.view = Some(view);
+        self.view_since = now;
+        self.written_off = view.written_off;
+        self.pledged = None;
+        self.ballot = None;
+        self.torn_since = None;
         *self.short = false;
         self.agreed = self.agreed.max(view.epoch);
         self.see(view.epoch);
@@ -293,7 +301,8 @@ impl Views {
     /// Leaves the view.
     pub(super) fn give_up(&mut self, role: MemberState) {
         self.role = role;
-        (self.view, self.ballot) = (None, None);
+        self.view = None;
+        self.ballot = None;
     }
 
     /// Excludes a node from proposals for a while, longer each time.

@@ -106,7 +106,8 @@ pub(super) fn arrange(scene: &Scene<'_>, order: &[usize], room: Room, placed: &m
 
 /// The choices of a group.
 fn row(scene: &Scene<'_>, group: usize, placed: &[Placed], before: &[Row]) -> Row {
-    let (rule, state) = (&scene.groups[group], &scene.states[group]);
+    let rule = &scene.groups[group];
+    let state = &scene.states[group];
     let bit = 1 << (limits::PLACED - 1 - before.len());
     let here = scene.here(group).lowest();
     let beside = scene.beside(group, placed);
@@ -209,7 +210,8 @@ fn ties(scene: &Scene<'_>, group: usize, before: &[Row]) -> Vec<Tie, { 2 * limit
     let find = |of: usize| before.iter().position(|row| row.group == of);
     let mut ties = Vec::new();
     for pair in scene.colocations {
-        let (one, other) = (pair.group.index(), pair.with.index());
+        let one = pair.group.index();
+        let other = pair.with.index();
         let tie = if one == group {
             find(other).map(|row| (row, true))
         } else if other == group {

@@ -416,7 +416,8 @@ fn group_follows_its_optional_clone_and_runs_without_it() {
         let capacity = &[0; limits::NODES];
         place(&Scene { groups: &groups, colocations: &[], capacity, nodes, states: &states })[0]
     };
-    let (none, down) = (NodeSet::EMPTY, State { banned: BOTH, ..State::default() });
+    let none = NodeSet::EMPTY;
+    let down = State { banned: BOTH, ..State::default() };
     let starts_on_b = State { banned: ONLY_A, holders: ONLY_B, ..State::default() };
     let runs_on_b = State { running: ONLY_B, ..starts_on_b };
     assert_eq!(router_with(ONLY_A, none, runs_on_b), go(B, Cause::Failover));

@@ -51,7 +51,9 @@ pub enum Verdict {
 
 /// The reason against `group` (an index) on `node`, given the places of all groups.
 pub fn verdict(scene: &Scene<'_>, placed: &[Placed], group: usize, node: NodeId) -> Verdict {
-    let (rule, state, nodes) = (&scene.groups[group], &scene.states[group], &scene.nodes);
+    let rule = &scene.groups[group];
+    let state = &scene.states[group];
+    let nodes = &scene.nodes;
     if !nodes.members.contains(node) {
         return Verdict::NotMember;
     }
@@ -77,7 +79,8 @@ pub fn verdict(scene: &Scene<'_>, placed: &[Placed], group: usize, node: NodeId)
         score -= super::PREFERRED;
     }
     for pair in scene.colocations {
-        let (one, other) = (pair.group.index(), pair.with.index());
+        let one = pair.group.index();
+        let other = pair.with.index();
         let Some(company) = (one == group).then_some(other).or((other == group).then_some(one))
         else {
             continue;

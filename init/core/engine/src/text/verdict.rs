@@ -97,7 +97,8 @@ impl Engine {
 
 impl<W: Write> Text<'_, W> {
     fn move_blocker(&mut self, what: &MoveBlocker, quarantined: bool) -> Result {
-        let (group, node) = (what.group, what.node);
+        let group = what.group;
+        let node = what.node;
         match what.why {
             Verdict::NotMember => self.of_node(what, " is not a member of the view"),
             Verdict::OtherFile => {

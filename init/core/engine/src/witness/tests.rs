@@ -111,7 +111,8 @@ mod layout {
     #[test]
     fn long_answer_is_the_short_one_and_the_stamp() {
         let long = Answer { last_rival: Some(300), ..answer() };
-        let (short, bytes) = (hex(&codec().answer(&answer())), codec().answer(&long));
+        let short = hex(&codec().answer(&answer()));
+        let bytes = codec().answer(&long);
         assert!(hex(&bytes).starts_with(&format!("0103{}ac02", &short[4..short.len() - 32])));
         assert_eq!(codec().heard(&bytes), Ok(long));
     }
@@ -138,7 +139,8 @@ mod layout {
         let mut granter = Granter::new(LIFE, ms(2000), Now::ZERO, Some(Table::default()));
         let challenge = Challenge::new(LIFE, now);
         let requests = [Some(Request { volume: 7, claim: None }), None, None, None];
-        let (heard, side) = (Some(challenge.echo()), NOBODY);
+        let heard = Some(challenge.echo());
+        let side = NOBODY;
         let opens = Question { node: A, heard, side, requests, ..question() };
         granter.judge(now, &opens).expect("an answer");
         granter.handle_stored(granter.unstored());
@@ -155,7 +157,8 @@ mod layout {
     #[test]
     fn the_longest_messages_fit() {
         let most = Challenge { life: u64::MAX, at: u64::MAX };
-        let (volume, generation) = (u32::MAX, Generation { id: u32::MAX, number: u32::MAX });
+        let volume = u32::MAX;
+        let generation = Generation { id: u32::MAX, number: u32::MAX };
         let records = [Some(Record { volume, generation, claimant: Some(NodeId(31)) }); _];
         let question = Question {
             node: NodeId(31),
@@ -209,7 +212,8 @@ mod layout {
 
     #[test]
     fn each_kind_each_cluster_and_each_key_is_told_apart() {
-        let (asked, said) = (codec().ask(&question()), codec().answer(&answer()));
+        let asked = codec().ask(&question());
+        let said = codec().answer(&answer());
         assert_eq!(codec().heard(&asked), Err(Reject::Malformed));
         assert_eq!(codec().question(&said), Err(Reject::Malformed));
         let elsewhere = Codec::new(1, &key());
@@ -336,7 +340,8 @@ fn the_first_question_proves_nothing_the_second_is_granted() {
 #[test]
 fn one_of_two_gets_the_word_until_it_has_expired() {
     let mut room = Room::new();
-    let (mut a, mut b) = (room.acquainted(A, 1), room.acquainted(B, 2));
+    let mut a = room.acquainted(A, 1);
+    let mut b = room.acquainted(B, 2);
     assert_eq!(room.ask_for_itself(&mut a), Word::Granted);
     for _ in 0..9 {
         room.wait(100);
@@ -352,7 +357,8 @@ fn one_of_two_gets_the_word_until_it_has_expired() {
 #[test]
 fn who_goes_on_wanting_keeps_it() {
     let mut room = Room::new();
-    let (mut a, mut b) = (room.acquainted(A, 1), room.acquainted(B, 2));
+    let mut a = room.acquainted(A, 1);
+    let mut b = room.acquainted(B, 2);
     for _ in 0..50 {
         assert_eq!(room.ask_for_itself(&mut a), Word::Granted);
         assert_eq!(room.ask_for_itself(&mut b), Word::Taken);
@@ -363,7 +369,8 @@ fn who_goes_on_wanting_keeps_it() {
 #[test]
 fn a_word_no_longer_wanted_still_lasts() {
     let mut room = Room::new();
-    let (mut a, mut b) = (room.acquainted(A, 1), room.acquainted(B, 2));
+    let mut a = room.acquainted(A, 1);
+    let mut b = room.acquainted(B, 2);
     assert_eq!(room.ask_for_itself(&mut a), Word::Granted);
     assert_eq!(room.ask(&mut a, NOBODY), Word::Idle);
     assert_eq!(room.ask_for_itself(&mut b), Word::Taken);
@@ -376,7 +383,8 @@ fn a_word_no_longer_wanted_still_lasts() {
 #[test]
 fn halves_with_a_member_in_common_may_both_have_it() {
     let mut room = Room::new();
-    let [c, d] = [NodeId(2), NodeId(3)];
+    let c = NodeId(2);
+    let d = NodeId(3);
     let side = |nodes: &[NodeId]| nodes.iter().copied().collect::<NodeSet>();
     let [mut a, mut b, mut other] = [A, B, c].map(|node| room.acquainted(node, 1));
     assert_eq!(room.ask(&mut a, side(&[A, B])), Word::Granted);
@@ -392,7 +400,8 @@ fn halves_with_a_member_in_common_may_both_have_it() {
 #[test]
 fn a_node_has_the_word_for_one_side_at_a_time() {
     let mut room = Room::new();
-    let [c, d] = [NodeId(2), NodeId(3)];
+    let c = NodeId(2);
+    let d = NodeId(3);
     let side = |nodes: &[NodeId]| nodes.iter().copied().collect::<NodeSet>();
     let [mut a, mut other] = [A, d].map(|node| room.acquainted(node, 1));
     assert_eq!(room.ask(&mut a, side(&[A, B])), Word::Granted);
@@ -408,7 +417,8 @@ fn a_node_has_the_word_for_one_side_at_a_time() {
 #[test]
 fn an_earlier_life_blocks_everybody_its_own_node_too() {
     let mut room = Room::new();
-    let (mut a, mut b) = (room.acquainted(A, 1), room.acquainted(B, 2));
+    let mut a = room.acquainted(A, 1);
+    let mut b = room.acquainted(B, 2);
     assert_eq!(room.ask_for_itself(&mut a), Word::Granted);
     let mut again = room.acquainted(A, 3);
     room.wait(900);
@@ -422,7 +432,8 @@ fn an_earlier_life_blocks_everybody_its_own_node_too() {
 #[test]
 fn a_restarted_witness_holds_off_and_does_not_know_the_old_challenge() {
     let mut room = Room::new();
-    let (mut a, mut b) = (room.acquainted(A, 1), room.acquainted(B, 2));
+    let mut a = room.acquainted(A, 1);
+    let mut b = room.acquainted(B, 2);
     assert_eq!(room.ask_for_itself(&mut a), Word::Granted);
     room.granter = Granter::new(LIFE + 1, HOLD_OFF, room.now, None);
     assert_eq!(room.ask_for_itself(&mut b), Word::Unproven);
@@ -468,7 +479,8 @@ fn a_word_lasts_as_long_as_its_own_asker_needs() {
 #[test]
 fn an_old_question_changes_nothing() {
     let mut room = Room::new();
-    let (mut a, mut b) = (room.acquainted(A, 1), room.acquainted(B, 2));
+    let mut a = room.acquainted(A, 1);
+    let mut b = room.acquainted(B, 2);
     let recorded = a.ask(room.now, NodeSet::only(A));
     assert!(room.judge(&recorded).is_ok());
     room.wait(500);
@@ -505,7 +517,8 @@ fn a_challenge_from_the_future_means_that_the_witness_was_set_back() {
     let mut a = room.acquainted(A, 1);
     assert_eq!(room.ask_for_itself(&mut a), Word::Granted);
     let asked = a.ask(room.now, NodeSet::only(A));
-    (room.granter, room.now) = (snapshot, then + ms(100));
+    room.granter = snapshot;
+    room.now = then + ms(100);
     let answer = room.judge(&asked).expect("not known here");
     assert_eq!(codec().heard(&answer).expect("ours").word, Word::Unproven);
     let mut b = room.acquainted(B, 2);
@@ -574,7 +587,8 @@ mod client {
     #[test]
     fn an_answer_to_nothing_that_was_asked_is_stale() {
         let mut room = Room::new();
-        let (mut a, mut ahead) = (room.acquainted(A, 1), room.node(A, 1));
+        let mut a = room.acquainted(A, 1);
+        let mut ahead = room.node(A, 1);
         for _ in 0..5 {
             ahead.ask(room.now, NOBODY);
         }
@@ -761,7 +775,8 @@ mod schedules {
         }
 
         fn boot(&mut self, node: NodeId) {
-            let (lease, release) = (lease(node.index()), release(node.index()));
+            let lease = lease(node.index());
+            let release = release(node.index());
             let wait = timing::wait_bound(lease, release);
             let boot = self.lives.len() as u64;
             self.lives.push(Life {

@@ -354,7 +354,8 @@ fn adopted(world: &mut World, hash: u64, keys: &[Key]) {
 
 #[test]
 fn wishes_outlive_the_keys_that_signed_them() {
-    let (old, new) = (Key([7; 32]), Key([9; 32]));
+    let old = Key([7; 32]);
+    let new = Key([9; 32]);
     let mut world = running();
     commands(&mut world, A, &[Command::Standby(NODE1, true)]);
     adopted(&mut world, 2, &[old.clone(), new.clone()]);
@@ -377,7 +378,8 @@ fn wishes_outlive_the_keys_that_signed_them() {
 /// causes the table to be written with the new key.
 #[test]
 fn a_switch_has_the_table_signed_anew() {
-    let (old, new) = (Key([7; 32]), Key([9; 32]));
+    let old = Key([7; 32]);
+    let new = Key([9; 32]);
     let mut world = running();
     commands(&mut world, A, &[Command::Standby(NODE1, true)]);
     adopted(&mut world, 2, &[old.clone(), new.clone()]);
@@ -391,7 +393,8 @@ fn a_switch_has_the_table_signed_anew() {
         assert_eq!(troubles(&world, n), []);
         let keys = std::slice::from_ref(&new).iter().cloned().collect();
         let config = &mut world.machines[n].config;
-        (config.file_hash, config.keys) = (4, keys);
+        config.file_hash = 4;
+        config.keys = keys;
     }
     blackout(&mut world);
     assert!(world.engine(B).standby(NODE1));

@@ -233,7 +233,8 @@ fn forged_and_foreign() {
 
 #[test]
 fn key_rotation() {
-    let (old, new) = (Key([7; 32]), Key([9; 32]));
+    let old = Key([7; 32]);
+    let new = Key([9; 32]);
     let mut world = World::running(|_| {});
     // Node by node: first accept both keys, then sign with the new one, then drop the old one.
     let steps = [[old.clone(), new.clone()], [new.clone(), old]];

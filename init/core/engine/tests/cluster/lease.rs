@@ -55,10 +55,12 @@ fn a_guarded_group_that_is_given_up_starves_the_watchdog() {
         world.run(ms(500 + phase * 7));
         world.machines[A].manners[WEB.index()].stuck = true;
         isolate(&mut world, A);
-        let (mut feeds, mut last) = (world.machines[A].fed, world.now);
+        let mut feeds = world.machines[A].fed;
+        let mut last = world.now;
         world.until("node2 serves", ms(8000), |w| {
             if w.machines[A].fed > feeds {
-                (feeds, last) = (w.machines[A].fed, w.now);
+                feeds = w.machines[A].fed;
+                last = w.now;
             }
             w.serves(B)
         });
@@ -235,7 +237,9 @@ fn the_file_cannot_say_less_than_the_arithmetic() {
 fn prompt(config: &mut Config) {
     config.split_brain = SplitBrain::QUORUM;
     let timing = &mut config.timing;
-    (timing.warntime, timing.deadtime, timing.release) = (ms(150), ms(215), ms(5));
+    timing.warntime = ms(150);
+    timing.deadtime = ms(215);
+    timing.release = ms(5);
     timing.lease = timing::largest_lease(timing.deadtime, timing.release).expect("fits");
 }
 

@@ -24,7 +24,8 @@ fn hindered(world: &mut World, group: GroupId, node: u8) -> String {
 /// Each node has room for one of the two groups.
 fn full(config: &mut Config) {
     config.capacity = [3, 3, 3].into_iter().collect();
-    (config.groups[0].weight, config.groups[1].weight) = (2, 2);
+    config.groups[0].weight = 2;
+    config.groups[1].weight = 2;
 }
 
 #[test]

@@ -294,7 +294,8 @@ impl<'a> Oracle<'a> {
     fn present(&self, group: usize) -> NodeSet {
         let state = &self.world.states[group];
         let members = self.world.nodes.members;
-        let (planned, holders) = (state.planned.both(members), state.holders.both(members));
+        let planned = state.planned.both(members);
+        let holders = state.holders.both(members);
         if self.world.groups[group].clones.is_some() {
             planned.union(holders)
         } else if planned.is_empty() {
@@ -312,7 +313,8 @@ impl<'a> Oracle<'a> {
     /// Whether a group may run on a node: a member with the same file, no order against it, no
     /// failure there.
     fn may(&self, group: usize, node: NodeId) -> bool {
-        let (nodes, state) = (&self.world.nodes, &self.world.states[group]);
+        let nodes = &self.world.nodes;
+        let state = &self.world.states[group];
         nodes.members.contains(node)
             && state.known.contains(node)
             && self.world.groups[group].location[node.index()].is_some()
@@ -326,7 +328,8 @@ impl<'a> Oracle<'a> {
     /// Whether the settled groups allow a group on a node.
     fn beside_settled(&self, group: usize, node: NodeId) -> bool {
         self.world.pairs.iter().all(|pair| {
-            let (one, other) = (pair.group.index(), pair.with.index());
+            let one = pair.group.index();
+            let other = pair.with.index();
             let there = |of: usize| self.settled[of].map(|nodes| nodes.contains(node));
             match pair.affinity {
                 Affinity::Must if one == group => there(other) != Some(false),
@@ -350,7 +353,8 @@ impl<'a> Oracle<'a> {
             let Affinity::Score(score) = pair.affinity else {
                 continue;
             };
-            let (one, other) = (pair.group.index(), pair.with.index());
+            let one = pair.group.index();
+            let other = pair.with.index();
             let friend = match group {
                 _ if one == group => other,
                 _ if other == group => one,
@@ -381,7 +385,8 @@ impl<'a> Oracle<'a> {
 
     /// Whether a holder may keep a group that no other node may run.
     fn may_keep(&self, group: usize, node: NodeId) -> bool {
-        let (nodes, state) = (&self.world.nodes, &self.world.states[group]);
+        let nodes = &self.world.nodes;
+        let state = &self.world.states[group];
         let ordered = nodes.leaving.contains(node)
             || (nodes.standby.contains(node) && nodes.foreign.is_empty());
         self.home(group) == Some(node)
@@ -427,7 +432,8 @@ impl<'a> Oracle<'a> {
 
     /// Whether a group may fail back to a node from its present one.
     fn goes_back(&self, group: usize, to: NodeId) -> bool {
-        let (nodes, state) = (&self.world.nodes, &self.world.states[group]);
+        let nodes = &self.world.nodes;
+        let state = &self.world.states[group];
         let Some(home) = self.well_at(group) else {
             return false;
         };
@@ -468,7 +474,8 @@ impl<'a> Oracle<'a> {
         let free = |group: usize| self.settled[group].is_none();
         let mut score = 0;
         for pair in &self.world.pairs {
-            let (one, other) = (pair.group.index(), pair.with.index());
+            let one = pair.group.index();
+            let other = pair.with.index();
             if self.alone || !free(one) || !free(other) {
                 continue;
             }
@@ -622,7 +629,8 @@ fn draw(world: &World) -> String {
         );
     }
     for pair in &world.pairs {
-        let (one, other) = (pair.group.0, pair.with.0);
+        let one = pair.group.0;
+        let other = pair.with.0;
         let _ = writeln!(text, "{one} with {other}: {:?}", pair.affinity);
     }
     text
@@ -675,7 +683,8 @@ fn what_the_file_forbids_never_happens() {
         let placed = world.place();
         let pinned = |group: usize| world.states[group].pinned;
         let told = |group: usize, node: NodeId| {
-            let (nodes, state) = (&world.nodes, &world.states[group]);
+            let nodes = &world.nodes;
+            let state = &world.states[group];
             nodes.members.contains(node)
                 && state.known.contains(node)
                 && !nodes.leaving.contains(node)
@@ -699,8 +708,10 @@ fn what_the_file_forbids_never_happens() {
             assert_eq!(place.nodes.is_empty(), place.step == Step::Nowhere, "{}", context());
         }
         for pair in &world.pairs {
-            let (one, other) = (pair.group.index(), pair.with.index());
-            let (one, other) = (placed[one].nodes, placed[other].nodes);
+            let one = pair.group.index();
+            let other = pair.with.index();
+            let one = placed[one].nodes;
+            let other = placed[other].nodes;
             let excused = |a: GroupId| pinned(a.index());
             let kept = match pair.affinity {
                 Affinity::Must => excused(pair.group) || one.is_subset(other),

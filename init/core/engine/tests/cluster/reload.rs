@@ -181,7 +181,8 @@ fn a_group_goes_and_another_comes() {
 fn what_must_not_run_without_a_changed_group_stops_with_it() {
     let mut world = three();
     let after = |config: &mut Config| {
-        let (first, then) = (kodo_engine::GroupId(1), kodo_engine::GroupId(0));
+        let first = kodo_engine::GroupId(1);
+        let then = kodo_engine::GroupId(0);
         let _ = config.orders.push(Order { first, then, must: true });
     };
     stage_all(&mut world, 2, after);
@@ -368,7 +369,8 @@ fn a_switch_that_a_member_missed_by_a_restart_is_withdrawn() {
 
 #[test]
 fn keys_rotate_in_three_steps_and_every_beat_is_heard() {
-    let (old, new) = (Key([7; 32]), Key([9; 32]));
+    let old = Key([7; 32]);
+    let new = Key([9; 32]);
     let mut world = three();
     let keys = |keys: &[Key]| -> Vec<Key> { keys.to_vec() };
     let steps = [
@@ -455,7 +457,8 @@ fn a_late_joiner_with_the_old_file_adopts_when_it_gets_the_new_one() {
 #[test]
 fn a_node_that_boots_goes_on_with_the_file_and_the_keys_that_it_ran_before() {
     let mut world = two_of_three();
-    let (old, new) = (Key([7; 32]), Key([9; 32]));
+    let old = Key([7; 32]);
+    let new = Key([9; 32]);
     let keys = [vec![old.clone(), new.clone()], vec![new.clone(), old], vec![new]];
     for (hash, keys) in (2..).zip(&keys) {
         stage_all(&mut world, hash, |config| {
@@ -533,8 +536,10 @@ fn random_files_one_after_the_other() {
     };
     let mut world = three();
     for hash in 2..60 {
-        let (make, which) = (u32::try_from(dice(3)).expect("small"), dice(5));
-        let (priority, drop) = (i16::try_from(dice(9)).expect("small"), dice(3));
+        let make = u32::try_from(dice(3)).expect("small");
+        let which = dice(5);
+        let priority = i16::try_from(dice(9)).expect("small");
+        let drop = dice(3);
         let edit = |config: &mut Config| {
             config.groups[0].priority = priority;
             match which {

@@ -537,7 +537,8 @@ fn all_paths_cut_with_accept_is_two_owners_and_heals_to_one() {
     ALL.iter().for_each(|path| world.cut(*path));
     world.until("the documented split", ms(2000), |w| w.serves(A) && w.serves(B));
     world.run(ms(3000));
-    let (before, announced) = (world.doubled, world.machines[B].announced);
+    let before = world.doubled;
+    let announced = world.machines[B].announced;
     assert!(before > ms(2000));
     ALL.iter().for_each(|path| world.join(*path));
     let healed = world.now;

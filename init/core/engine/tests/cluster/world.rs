@@ -325,9 +325,12 @@ impl World {
         let boot = BootId(self.boots.wrapping_mul(0x9e37_79b9_7f4a_7c15));
         let config = self.machines[n].config.clone();
         let machine = &mut self.machines[n];
-        (machine.booted, machine.uptime) = (self.now, uptime);
+        machine.booted = self.now;
+        machine.uptime = uptime;
         machine.stopped = Duration::ZERO;
-        (machine.paused, machine.stalled, machine.reset) = (None, false, None);
+        machine.paused = None;
+        machine.stalled = false;
+        machine.reset = None;
         machine.inbox.clear();
         machine.acts = [false; RESOURCES];
         machine.gate = None;
@@ -830,7 +833,8 @@ impl World {
             return;
         };
         if machine.config.pings && self.now >= machine.next_ping {
-            let (local, incarnation) = (self.local(n), engine.boot());
+            let local = self.local(n);
+            let incarnation = engine.boot();
             self.machines[n].next_ping = self.now + ms(50);
             if self.reaches_gateway(n) {
                 self.fly(n, ms(1), Cargo::Ping(local, incarnation));

@@ -23,7 +23,8 @@ impl Backoff {
 
     /// Changes the bounds.
     pub(crate) fn adopt(&mut self, min: Now, max: Now) {
-        (self.min, self.max) = (min, max);
+        self.min = min;
+        self.max = max;
     }
 
     /// The wait before the next restart, in `min..=max`.

@@ -576,7 +576,8 @@ impl Service {
         if self.attendance != Attendance::Nobody && self.role == Promotion::Plain {
             let was_starting = ready.is_none() && matches!(self.goal, Goal::Start(_));
             self.say(Event::Parked { service: self.index, why, was_starting });
-            (self.attendance, self.goal) = (Attendance::Parked, Goal::Recover);
+            self.attendance = Attendance::Parked;
+            self.goal = Goal::Recover;
         } else if ready.is_some() || matches!(self.goal, Goal::Recover | Goal::Restart) {
             self.goal = Goal::Recover;
             self.say(Event::Failed(self.index, why));

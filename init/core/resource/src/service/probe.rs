@@ -66,7 +66,9 @@ impl Prober {
     /// The service has been started: the first probe is due at once.
     pub(crate) fn new(config: ProbeConfig, now: Now) -> Prober {
         let next = Next::Due { since: now };
-        let (doubt_since, examine, busy) = (None, None, None);
+        let doubt_since = None;
+        let examine = None;
+        let busy = None;
         Prober {
             config,
             began_at: now,
@@ -89,7 +91,9 @@ impl Prober {
     /// Forgets the probe in flight and the failed ones, and sends the next one an interval from now.
     pub(crate) fn postpone(&mut self, now: Now) {
         self.next = Next::At(now.saturating_add(self.config.interval));
-        (self.bad, self.doubt_since, self.examine) = (0, None, None);
+        self.bad = 0;
+        self.doubt_since = None;
+        self.examine = None;
     }
 
     /// Keeps the probes of a start as frequent as at its beginning.
@@ -138,7 +142,8 @@ impl Prober {
         let has_clients =
             |finding| matches!(finding, Finding::Serving { .. } | Finding::Full { .. });
         let had_clients = self.busy().is_some_and(has_clients);
-        (self.bad, self.busy) = (0, Some((finding, now)));
+        self.bad = 0;
+        self.busy = Some((finding, now));
         if finding.is_certain() {
             self.doubt_since = None;
         }
@@ -183,17 +188,21 @@ impl Prober {
         let next = since.saturating_add(interval);
         self.next = if next <= now { Next::Due { since: now } } else { Next::At(next) };
         if result == Probed::Good {
-            (self.good, self.bad, self.doubt_since) = (self.good.saturating_add(1), 0, None);
+            self.good = self.good.saturating_add(1);
+            self.bad = 0;
+            self.doubt_since = None;
             let is_calm = |at: Now| now >= at.saturating_add(limits::CALM).max(self.refusing_until);
             self.busy.take_if(|(_, at)| starting || is_calm(*at));
             return if self.good >= self.config.rise { Verdict::Well } else { Verdict::Open };
         }
-        (self.good, self.bad) = (0, self.bad.saturating_add(1));
+        self.good = 0;
+        self.bad = self.bad.saturating_add(1);
         match result {
             // Many servers answer so until they are ready.
             Probed::Unclear(Symptom::Unavailable) if starting => Verdict::Open,
             Probed::Unclear(symptom) if !self.config.busy_timeout.is_zero() => {
-                (self.examine, self.slow_start) = (Some(symptom), starting);
+                self.examine = Some(symptom);
+                self.slow_start = starting;
                 if symptom != Symptom::Silent {
                     self.refusing_until = now.saturating_add(limits::CALM_AFTER_REFUSAL);
                 }
@@ -218,7 +227,8 @@ mod tests {
         let interval = Now::from_secs(10);
         let config =
             ProbeConfig { interval, timeout: interval, rise: 1, fall: 2, busy_timeout: Now::ZERO };
-        let (mut prober, mut now) = (Prober::new(config, Now::ZERO), Now::ZERO);
+        let mut prober = Prober::new(config, Now::ZERO);
+        let mut now = Now::ZERO;
         for _ in 0..100 {
             prober.record_result(now, now, Probed::Bad, true);
             assert!(prober.deadline() <= now + limits::START_PROBE.max(now / 10));

@@ -64,7 +64,8 @@ pub(super) fn check_group(
 /// The sentence about a machine outside the cluster that answers for an address of a group.
 fn address_conflict(status: &Status, group: &Group, conflict: &AddressConflict) -> String {
     let AddressConflict { address, mac, .. } = conflict;
-    let (name, node) = (&group.name, &status.node);
+    let name = &group.name;
+    let node = &status.node;
     let so = match group.holder.as_ref() == Some(node) {
         true if group.state == GroupState::Started => {
             format!("clients may reach that host instead of {name}")
@@ -115,7 +116,8 @@ fn barred(status: &Status, group: &Group, node: &str) -> Option<String> {
 
 /// The reason and the message for a group that is down, or has too few clone instances.
 fn placement_problem(status: &Status, group: &Group) -> Option<(Reason, String)> {
-    let (name, own) = (&group.name, &status.node);
+    let name = &group.name;
+    let own = &status.node;
     let waits = group.waits_for.as_ref();
     let waits = waits.map_or(String::new(), |first| format!(": {own} waits for {first}"));
     let is_dead = |name: &String| status.is_dead(name);

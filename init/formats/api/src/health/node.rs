@@ -29,7 +29,8 @@ _ => witness.slow_round_trip_ms.map(|round_trip| format!("the witness {address} 
 
 /// Adds the problems of one node: its membership, health, files and heartbeat paths.
 pub(super) fn check_node(status: &Status, node: &Node, concerns: &mut Vec<Problem>) {
-    let (name, own) = (&node.name, &status.node);
+    let name = &node.name;
+    let own = &status.node;
     let mut report = |reason: Reason, what: &str| {
         concerns.push(reason.of("", format!("{name} {what}")).at(name));
     };
@@ -125,8 +126,8 @@ pub(super) fn check_node(status: &Status, node: &Node, concerns: &mut Vec<Proble
 /// `None` if nothing blocks a takeover.
 pub(super) fn holdup(status: &Status) -> Option<String> {
     let dead = status.nodes.iter().filter(|node| node.role == ClusterRole::Dead);
-    let (own, dead) =
-        (&status.node, Vec::from_iter(dead.map(|node| node.name.as_str())).join(", "));
+    let own = &status.node;
+    let dead = Vec::from_iter(dead.map(|node| node.name.as_str())).join(", ");
     let by_hand = format!("power {dead} off by hand, then run `kodo takeover-anyway` on {own}");
     let holds_off =
         |witness: &Witness| witness.reachable && witness.word == WitnessWord::HoldingOff;
@@ -152,7 +153,8 @@ impl DegradedBond {
     /// The sentence for the status.
     pub(crate) fn concern(&self, node: &str) -> String {
         let DegradedBond { port, members, lost } = self;
-        let (count, lost) = (lost.len(), lost.join(", "));
+        let count = lost.len();
+        let lost = lost.join(", ");
         format!(
             "the bond of {port} on {node} has lost {count} of {members} members ({lost}): check \
              the cable and the switch port; `kodo net` shows the links"

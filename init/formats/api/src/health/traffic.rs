@@ -8,7 +8,8 @@ impl Balancer {
     pub fn outage(&self) -> Option<String> {
         let is_out =
             |server: &Server| matches!(server.state, ServerState::Down | ServerState::Drained);
-        let (name, mut servers) = (&self.name, self.servers.iter());
+        let name = &self.name;
+        let mut servers = self.servers.iter();
         servers.clone().all(|server| server.emergency || is_out(server)).then(|| {
             match servers.find(|server| server.emergency && !is_out(server)) {
                 Some(spare) => format!("{name} has only its emergency server, {}", spare.address),
@@ -56,7 +57,8 @@ impl Status {
     /// A warning if `node` has an incomplete copy of the balancers' connection table.
     #[must_use]
     pub fn table_gap(&self, node: &Node) -> Option<String> {
-        let (name, has) = (&node.name, node.table.filter(|table| !table.complete)?.connections);
+        let name = &node.name;
+        let has = node.table.filter(|table| !table.complete)?.connections;
         let most =
             self.nodes.iter().filter_map(|node| node.table).map(|table| table.connections).max()?;
         Some(match has {
@@ -121,14 +123,16 @@ mod tests {
     fn outage_names_the_emergency_server_only_while_that_is_up() {
         let outage = |regular, spare| {
             let server = |(state, emergency)| {
-                let (address, reason) = ("s".to_owned(), String::new());
+                let address = "s".to_owned();
+                let reason = String::new();
                 Server { address, state, emergency, weight: 1, connections: 0, reason }
             };
             let [name, address, method, group] = ["b", "", "", ""].map(str::to_owned);
             let servers = [(regular, false), (spare, true)].map(server).into();
             Balancer { name, proxy: true, address, method, group, servers }.outage()
         };
-        let (up, down) = (ServerState::Up, ServerState::Down);
+        let up = ServerState::Up;
+        let down = ServerState::Down;
         assert_eq!([outage(up, down), outage(ServerState::Unknown, up)], [None, None]);
         assert_eq!(outage(down, up).unwrap(), "b has only its emergency server, s");
         assert_eq!(outage(down, down).unwrap(), "b has no server that takes clients");

@@ -39,7 +39,8 @@ impl Volume {
     /// has mounted the volume can know this.
     #[must_use]
     pub fn usage_concern(&self) -> Option<String> {
-        let (name, used) = (&self.name, self.used_percent?);
+        let name = &self.name;
+        let used = self.used_percent?;
         if used >= io::Usage::FULL {
             let free = Bytes(self.free?);
             return Some(format!(
@@ -65,7 +66,8 @@ impl Replica<'_> {
     /// Why it needs an operator, or would not survive the next fault.
     fn concern(&self) -> Option<String> {
         let Replica { volume, arbiter, .. } = self;
-        let (name, node) = (&volume.name, &self.status.node);
+        let name = &volume.name;
+        let node = &self.status.node;
         if let Some(text) = &volume.problem {
             return Some(format!("{name} on {node}: {text}"));
         }
@@ -118,7 +120,8 @@ impl Replica<'_> {
     /// The sentence for a complete replica that has lost the other one.
     fn doubt(&self) -> String {
         let Replica { volume, arbiter, .. } = self;
-        let (name, node) = (&volume.name, &self.status.node);
+        let name = &volume.name;
+        let node = &self.status.node;
         let vouch = format!("`kodo volume {name} vouch {node}`");
         let what = if volume.frozen && volume.mounted {
             format!("writes to {name} are paused on {node}")
@@ -156,7 +159,8 @@ impl Replica<'_> {
 
     /// The replica that serves has the clients' newest writes, whatever the figures suggest.
     fn divergence(&self, discard: &str) -> String {
-        let (name, node) = (&self.volume.name, &self.status.node);
+        let name = &self.volume.name;
+        let node = &self.status.node;
         let advice = self.group.and_then(|group| {
             let holder = group.holder.as_ref()?;
             let other = if holder == node { self.volume.peer.as_ref()? } else { node };
@@ -174,7 +178,8 @@ impl Replica<'_> {
     /// Which reboots the volume would not outlast without both nodes.
     fn note(&self) -> Option<String> {
         let Replica { volume, status, arbiter, .. } = self;
-        let (name, own) = (&volume.name, &status.node);
+        let name = &volume.name;
+        let own = &status.node;
         let has_no_partition =
             status.nodes.iter().any(|it| it.name == *own && it.disk == Disk::None);
         let why = match volume.record? {

@@ -126,7 +126,9 @@ impl Failover {
     }
 
     fn of(before: &[Event], start: &Event, after: &[Event]) -> Failover {
-        let (group, from, to) = (&start.subject, &start.peer, &start.node);
+        let group = &start.subject;
+        let from = &start.peer;
+        let to = &start.node;
         let ran = |event: &Event| event.kind == EventKind::GroupStarted && event.subject == *group;
         let recent = before
             .iter()
@@ -177,8 +179,11 @@ mod tests {
     use super::*;
 
     fn event(time_ms: u64, node: &str, kind: EventKind, peer: &str) -> Event {
-        let (boot, text, subject) = (String::new(), String::new(), "www".to_owned());
-        let (node, peer) = (node.to_owned(), peer.to_owned());
+        let boot = String::new();
+        let text = String::new();
+        let subject = "www".to_owned();
+        let node = node.to_owned();
+        let peer = peer.to_owned();
         Event {
             node,
             boot,

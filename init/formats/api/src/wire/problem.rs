@@ -227,7 +227,8 @@ impl Reason {
     /// Makes a problem with this reason, and without a `peer`.
     #[must_use]
     pub fn of(self, subject: &str, text: String) -> Problem {
-        let (subject, severity) = (subject.to_owned(), Some(self.severity()));
+        let subject = subject.to_owned();
+        let severity = Some(self.severity());
         Problem { reason: self, cause: None, severity, subject, peer: String::new(), text }
     }
 

@@ -19,7 +19,8 @@ pub fn result(status: &Status) -> (u8, String) {
     };
     let is_member = |role| matches!(role, ClusterRole::Active | ClusterRole::Standby);
     let up = status.nodes.iter().filter(|node| is_member(node.role)).count();
-    let (nodes, groups) = (status.nodes.len(), status.groups.len());
+    let nodes = status.nodes.len();
+    let groups = status.groups.len();
     let running = groups.saturating_sub(status.groups_down());
     let text = line(&format!("{}: {text}", status.cluster));
     (code, format!("{text} | nodes={up};;;0;{nodes} groups={running};;;0;{groups}"))

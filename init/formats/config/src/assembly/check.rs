@@ -148,7 +148,8 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
     cluster.proxies = proxy::read(sink, file.proxies, &cluster);
     proxy::trust::expand(&mut cluster);
     if let Some((authority, account)) = acme::read(sink, file.acme, &ordering, &cluster, load) {
-        (cluster.acme, cluster.acme_account) = (Some(authority), account);
+        cluster.acme = Some(authority);
+        cluster.acme_account = account;
     }
     (cluster.monitoring, cluster.all_well) =
         monitoring::read(sink, &file.monitoring, &cluster, load);

@@ -43,7 +43,8 @@ pub(super) fn validate(sink: &mut Sink<'_>, cluster: &Cluster, places: &Places) 
 /// Adds a note if the volume with index `at` may replicate over the LAN. Refuses
 /// `lan_fallback = false` if the LAN is the volume's only path.
 fn mirror(sink: &mut Sink<'_>, cluster: &Cluster, at: usize, place: &Range<usize>) {
-    let (volume, name) = (&cluster.volumes[at], &cluster.volumes[at].name);
+    let volume = &cluster.volumes[at];
+    let name = &cluster.volumes[at].name;
     let way = cluster.copies(at).flat_map(|node| cluster.replications(at, node)).next();
     let Some(way) = way.filter(|way| volume.is_mirrored() && way.lan.is_some()) else { return };
     let (when, help) = match (way.crossover, volume.lan_fallback) {

@@ -122,13 +122,16 @@ impl Value {
 /// Replaces each byte that may belong to a secret by `x`.
 #[must_use]
 pub fn without_secrets(text: &str) -> String {
-    let (mut out, mut value, mut is_in_variables) = (String::new(), Value::default(), false);
+    let mut out = String::new();
+    let mut value = Value::default();
+    let mut is_in_variables = false;
     for line in text.split_inclusive('\n') {
         let start = if value.quote.is_some() {
             0
         } else if let Some(header) = line.trim_start().strip_prefix('[') {
             let mut names = header.split(']').take(1).flat_map(|path| path.split(|c| !is_name(c)));
-            (is_in_variables, value.depth) = (names.any(has_variables), 0);
+            is_in_variables = names.any(has_variables);
+            value.depth = 0;
             line.find(']').filter(|_| line.contains('=')).unwrap_or(line.len())
         } else if is_in_variables || value.depth > 0 || value.is_broken {
             assignment(line).unwrap_or(0)

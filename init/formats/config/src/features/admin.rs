@@ -74,14 +74,16 @@ pub(crate) fn read(
     tokens: Vec<Entry<TokenTable>>,
     load: Loader<'_>,
 ) -> AdminChecked {
-    let (span, raw) = (table.span, table.value);
+    let span = table.span;
+    let raw = table.value;
     let place = raw.port.as_ref().map_or(span.clone(), Spanned::span);
     let port = port(sink, raw.port, ADMIN_PORT, "write 5580, or omit `port`");
     let mut all: Vec<Token> = Vec::new();
     let mut names = Unique::new();
     let inline = !tokens.is_empty();
     for token in tokens {
-        let (name, hash) = (take(sink, token.value.name), take(sink, token.value.sha256));
+        let name = take(sink, token.value.name);
+        let hash = take(sink, token.value.sha256);
         let (Some(name), Some(hash)) = (name, hash) else {
             continue;
         };

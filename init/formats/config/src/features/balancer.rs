@@ -212,10 +212,12 @@ pub(crate) fn read(sink: &mut Sink<'_>, tables: Vec<Tables>, cluster: &Cluster) 
     let servers =
         tables.iter().flat_map(|table| &table.servers).map(|(server, _)| server.span.clone());
     too_many(sink, "servers in all balancers", &servers.collect::<Vec<_>>(), SERVERS);
-    let (mut names, mut sockets) = (Unique::new(), Unique::new());
+    let mut names = Unique::new();
+    let mut sockets = Unique::new();
     let mut all = Vec::new();
     for (tables, head) in tables.into_iter().zip(&heads) {
-        let (name, port) = (tables.own.value.name.span(), tables.own.value.port.span());
+        let name = tables.own.value.name.span();
+        let port = tables.own.value.port.span();
         let Some(balancer) = balancer(sink, tables, cluster) else { continue };
         let tag = kodo_engine::operator::tag(&balancer.name.to_lowercase());
         if let Some(first) = names.insert(tag, name.clone()) {
@@ -258,7 +260,9 @@ fn balancer(sink: &mut Sink<'_>, tables: Tables, cluster: &Cluster) -> Option<Ba
     let forward = value(sink, raw.forward).unwrap_or(Forward::Nat);
     let schedule = value(sink, raw.schedule).map_or("wlc", |scheduler| scheduler.0).to_owned();
     let sticky = raw.sticky.and_then(|text| at_least(sink, Some(text), "sticky", 0, 1_000));
-    let (name, (group, addresses), ports) = (name?.into_inner().0, listener?, ports?);
+    let name = name?.into_inner().0;
+    let (group, addresses) = listener?;
+    let ports = ports?;
     let [address] = addresses[..] else {
         sink.error(vip, "this VIP has several addresses, and a balancer has one")
             .help(format!("add `address = \"{}\"`; each address needs a balancer", addresses[0]));

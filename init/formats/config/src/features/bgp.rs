@@ -189,8 +189,8 @@ pub(crate) fn read(
         }
         return;
     };
-    let (asn, bfd) =
-        (asn(sink, &table.asn), at_least(sink, table.bfd, "bfd", 300, 10).unwrap_or(SLOWEST));
+    let asn = asn(sink, &table.asn);
+    let bfd = at_least(sink, table.bfd, "bfd", 300, 10).unwrap_or(SLOWEST);
     if bfd > SLOWEST {
         sink.error(&span, "`bfd` is too long").help(format!("write {} or less", Show(SLOWEST)));
     }

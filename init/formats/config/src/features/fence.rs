@@ -57,7 +57,8 @@ pub(crate) struct Table {
 pub(super) fn summary(fence: &Fence) -> String {
     let Fence { kind, address, port, user, password: _, system, level, timeout } = fence;
     let system = system.as_ref().map_or(String::new(), |system| format!(", system {system}"));
-    let (kind, timeout) = (kind.word(), time(*timeout));
+    let kind = kind.word();
+    let timeout = time(*timeout);
     format!("{kind} {address} port {port}, user {user}{system}, level {level}, timeout {timeout}")
 }
 
@@ -99,7 +100,8 @@ pub(super) fn read(
 
 /// Checks one `[[node.fence]]` table. `None` if a required value is missing or invalid.
 fn read_one(sink: &mut Sink<'_>, table: Entry<Table>, load: Loader<'_>) -> Option<Spanned<Fence>> {
-    let (span, raw) = (table.span.clone(), table.value);
+    let span = table.span.clone();
+    let raw = table.value;
     let kind = take(sink, raw.kind);
     let address = take(sink, raw.address).filter(|address| is_host(sink, address));
     let standard = kind.as_ref().map_or(FenceKind::Ipmi, |kind| *kind.get_ref()).port();

@@ -132,10 +132,9 @@ fn rule(
     (denies, Entry { span, keys, value: raw }): (bool, Entry<RuleTable>),
     cluster: &Cluster,
 ) -> WrittenRule {
-    let (forward, count) = (
-        raw.forward == Some(true),
-        cluster.runners().map(|node| Cluster::ports(node, NicRole::Lan).count()).min().unwrap_or(0),
-    );
+    let forward = raw.forward == Some(true);
+    let count =
+        cluster.runners().map(|node| Cluster::ports(node, NicRole::Lan).count()).min().unwrap_or(0);
     let lans = [raw.from_lan, raw.to_lan].map(|lan| {
         if let Some(lan) = lan.as_ref().filter(|lan| !(1..=count).contains(lan.get_ref())) {
             sink.error(lan, "there is no such LAN").help(format!(
@@ -187,9 +186,10 @@ pub(crate) fn read(
     let mut filter = Filter { lines, clients, ..Filter::default() };
     match tables {
         Some(Tables { own, allow, deny }) => {
-            (filter.admin_from, filter.snmp_from) =
-                (networks(sink, own.value.admin_from), networks(sink, own.value.snmp_from));
-            (filter.drops, filter.clamp_mss) = (true, value(sink, own.value.clamp_mss));
+            filter.admin_from = networks(sink, own.value.admin_from);
+            filter.snmp_from = networks(sink, own.value.snmp_from);
+            filter.drops = true;
+            filter.clamp_mss = value(sink, own.value.clamp_mss);
             let allow = allow.into_iter().map(|table| (false, table));
             let mut tables =
                 Vec::from_iter(allow.chain(deny.into_iter().map(|table| (true, table))));

@@ -184,7 +184,8 @@ pub(crate) struct General {
 
 /// Checks the `[cluster]` table, and loads the cluster's keys.
 pub(crate) fn general(sink: &mut Sink<'_>, table: Entry<Table>, load: Loader<'_>) -> General {
-    let (span, raw) = (table.span, table.value);
+    let span = table.span;
+    let raw = table.value;
     let name = take(sink, raw.name).map(|name| Spanned::new(name.span(), name.into_inner().0));
     let key = raw.key.as_ref().map(Text::span);
     let keys = keys::read(sink, &Wanted::CLUSTER, &span, (raw.key, raw.key_file), load);

@@ -259,7 +259,8 @@ fn called(
     names: &mut Unique<String>,
     tags: &mut Unique<u32>,
 ) {
-    let (place, word) = (name.span(), name.get_ref().0.as_str());
+    let place = name.span();
+    let word = name.get_ref().0.as_str();
     if let Some(first) = names.insert(word.to_lowercase(), place.clone()) {
         sink.error(name, format!("two groups are named `{word}`"))
             .see(first, "the first one")
@@ -302,7 +303,8 @@ fn members(
             *complete = false;
             continue;
         };
-        let (place, name) = (name.span(), name.into_inner().0);
+        let place = name.span();
+        let name = name.into_inner().0;
         let Some(member) = resources.named(&name) else {
             if resources.complete {
                 unknown(sink, place, &name, resources);
@@ -373,7 +375,8 @@ fn prefer(
             sound = false;
             continue;
         };
-        let (place, position) = (node.span(), node.into_inner());
+        let place = node.span();
+        let position = node.into_inner();
         if let Some(first) = seen.insert(position, place.clone()) {
             sink.error(place, format!("`{}` is listed twice", nodes.list[position].title()))
                 .see(first, "here")

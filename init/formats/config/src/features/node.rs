@@ -148,7 +148,8 @@ impl Nodes {
         wanted: &str,
     ) -> Option<Spanned<usize>> {
         let name = take(sink, text)?;
-        let (place, name) = (name.span(), name.into_inner().0);
+        let place = name.span();
+        let name = name.into_inner().0;
         let known = || self.list.iter().filter_map(|node| node.name.as_ref());
         let same = |node: &Node| node.name.is_some() && node.title() == name;
         let Some(position) = self.list.iter().position(same) else {

@@ -184,10 +184,12 @@ pub(crate) type Tables = (Entry<Table>, Vec<route::Tables>);
 pub(crate) fn read(sink: &mut Sink<'_>, tables: Vec<Tables>, cluster: &Cluster) -> Vec<Proxy> {
     let heads: Vec<_> = tables.iter().map(|(own, _)| own.span.clone()).collect();
     too_many(sink, "proxies", &heads, PROXIES);
-    let (mut names, mut sockets) = (Unique::new(), Unique::new());
+    let mut names = Unique::new();
+    let mut sockets = Unique::new();
     let mut all = Vec::new();
     for (tables, head) in tables.into_iter().zip(heads) {
-        let (name, port) = (tables.0.value.name.span(), tables.0.place("port").unwrap_or(head));
+        let name = tables.0.value.name.span();
+        let port = tables.0.place("port").unwrap_or(head);
         let has_port = tables.0.value.port.is_some();
         let Some(proxy) = proxy(sink, tables, cluster) else { continue };
         if let Some(first) = names.insert(proxy.name.to_lowercase(), name.clone()) {
@@ -257,8 +259,8 @@ fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Optio
         }
     }
     let Entry { span, value: raw, .. } = own;
-    let (acme, senders) =
-        (acme::names(sink, raw.acme.unwrap_or_default()), take_all(sink, raw.accept_proxy));
+    let acme = acme::names(sink, raw.acme.unwrap_or_default());
+    let senders = take_all(sink, raw.accept_proxy);
     too_many(sink, "networks in this list", &senders, LIST);
     let name = take(sink, raw.name);
     let listener = listener(sink, cluster, raw.vip, raw.address);
@@ -289,12 +291,13 @@ fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Optio
         too_many(sink, "names in this list", &list, LIST);
         list.iter().map(|word| token(sink, word.get_ref(), word)).collect()
     };
-    let (methods, mut remove_headers) = (tokens(raw.methods), tokens(raw.remove_headers));
+    let methods = tokens(raw.methods);
+    let mut remove_headers = tokens(raw.remove_headers);
     remove_headers.extend(
         FORGEABLE.iter().filter(|_| raw.service.is_some() && !tcp).map(ToString::to_string),
     );
-    let (set_headers, set_response_headers) =
-        (headers(sink, raw.set_headers, false), headers(sink, raw.set_response_headers, false));
+    let set_headers = headers(sink, raw.set_headers, false);
+    let set_response_headers = headers(sink, raw.set_response_headers, false);
     let allowed = 1..=kodo_settings::haproxy::MAX_CONNECTIONS;
     if let Some(most) =
         raw.max_connections.as_ref().filter(|connection| !allowed.contains(connection.get_ref()))

@@ -315,8 +315,10 @@ fn service(
     }
     // These recipe settings are for the recipe's server, not for a worker's own command.
     if worker.is_some() && own.command.is_some() {
-        (base.arguments, base.ready, base.stop_signal, base.reload_signal) =
-            (None, None, None, None);
+        base.arguments = None;
+        base.ready = None;
+        base.stop_signal = None;
+        base.reload_signal = None;
     }
     let is_built_in = matches!(recipe.as_ref().map(Spanned::get_ref), Some(Recipe::Ready(_)));
     let mut words = own.over(sink, base, is_built_in && edition == Edition::Current);

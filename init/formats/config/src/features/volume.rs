@@ -251,7 +251,8 @@ pub(crate) fn read(
         };
         let durable = durable(sink, table.durable, &mount);
         let volume = enter(sink, all, name, mount, store, timeouts);
-        (volume.durable, volume.lan_fallback) = (durable, table.lan_fallback.unwrap_or(true));
+        volume.durable = durable;
+        volume.lan_fallback = table.lan_fallback.unwrap_or(true);
         volume.disk_timeout = disk_timeout.unwrap_or(Volume::DISK_TIMEOUT);
         volume.boot_disk = boot_disk.map(Spanned::into_inner);
     }
@@ -264,7 +265,8 @@ fn durable(
     list: Option<Vec<Text<Place>>>,
     mount: &Spanned<Place>,
 ) -> Vec<String> {
-    let (places, top) = (take_all(sink, list), &mount.get_ref().0);
+    let places = take_all(sink, list);
+    let top = &mount.get_ref().0;
     too_many(
         sink,
         "durable directories",
@@ -467,7 +469,8 @@ impl Volume {
     /// The resource for the engine. If the hash changes, the volume was redefined and must be
     /// mounted anew.
     pub(crate) fn resource(&self, position: usize) -> engine::Resource {
-        let (mount, port) = (&self.mount, replication::port(position));
+        let mount = &self.mount;
+        let port = replication::port(position);
         let (exclusivity, spec_hash) = match &self.store {
             Store::Mirrored(partition, _) => {
                 (engine::Exclusivity::Mirrored, spec_hash(&(partition, mount, port)))

@@ -163,7 +163,8 @@ impl Parse for Route {
         }
         // Their corrections would replace the whole route.
         let part = |error| ParseError { fix: None, ..error };
-        let (to, via) = (Cidr::parse(to).map_err(part)?, IpAddr::parse(via).map_err(part)?);
+        let to = Cidr::parse(to).map_err(part)?;
+        let via = IpAddr::parse(via).map_err(part)?;
         if to.address.is_ipv4() != via.is_ipv4() {
             return wrong("write a router of the network's address family");
         }

@@ -53,7 +53,8 @@ pub(crate) fn report(sink: &mut Sink<'_>, document: &Spanned<DeTable<'_>>, error
             reworded(sink, error.message(), span);
             continue;
         }
-        let (header, key) = (header(sink, &span), sink.text(span.clone()));
+        let header = header(sink, &span);
+        let key = sink.text(span.clone());
         let follows = again.is_some_and(|start| !sink.text(start..span.start).contains("\n["));
         if header.is_none() && follows {
             continue;

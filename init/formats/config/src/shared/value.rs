@@ -471,8 +471,10 @@ impl Parse for PciAddress {
             let (rest, function) = text.rsplit_once('.')?;
             let (rest, device) = rest.rsplit_once(':')?;
             let (domain, bus) = rest.rsplit_once(':').unwrap_or(("0", rest));
-            let (domain, bus) = (hex(domain, 8)?, hex(bus, 2)?);
-            let (device, function) = (hex(device, 2)?, hex(function, 1)?);
+            let domain = hex(domain, 8)?;
+            let bus = hex(bus, 2)?;
+            let device = hex(device, 2)?;
+            let function = hex(function, 1)?;
             (device < 32 && function < 8)
                 .then(|| Self(format!("{domain:04x}:{bus:02x}:{device:02x}.{function}")))
         };

@@ -72,7 +72,8 @@ fn every_kind_of_problem_has_one_verdict_in_status_nagios_metrics_and_alerts() {
         let severity = if is_outage { "critical" } else { "warning" };
         let own = status("a", &[reason.of("a-name-that-nearly-fills-an-event", String::new())]);
         assert_shown(&own, reason, severity);
-        let (open, now) = (&mut Open::default(), &mut Instant::now());
+        let open = &mut Open::default();
+        let now = &mut Instant::now();
         if reason.scope() != Scope::EachNode {
             let mut other =
                 status("b", if reason.scope() == Scope::OneNode { &[] } else { &own.problems });
@@ -102,7 +103,8 @@ fn every_kind_of_problem_has_one_verdict_in_status_nagios_metrics_and_alerts() {
 
 #[test]
 fn dead_node_and_its_consequences_are_not_reported_again() {
-    let (open, now) = (&mut Open::default(), &mut Instant::now());
+    let open = &mut Open::default();
+    let now = &mut Instant::now();
     open.mark_logged(&event(Class::alert(EventKind::NodeDead, "").at("b")), *now);
     let problems = [
         Reason::NodeAbsent.of("", String::new()).at("b"),

@@ -142,7 +142,8 @@ pub(crate) fn traps(event: &Event) -> Vec<Notification> {
         vec![trap(3, [peer(), (PATHS, 2, string(&event.subject)), (PATHS, 3, integer(state))])]
     };
     let resource = |state: i32| {
-        let (name, node) = (string(&event.subject), string(&event.node));
+        let name = string(&event.subject);
+        let node = string(&event.node);
         vec![trap(11, [(RESOURCES, 2, name), (RESOURCES, 4, node), (RESOURCES, 5, integer(state))])]
     };
     match event.kind {

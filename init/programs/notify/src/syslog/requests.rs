@@ -37,7 +37,8 @@ fn size(batch: &Batch) -> usize {
 
 impl Queue {
     pub(crate) fn start(config: &Syslog, node: &str, parent: &Parent) -> Queue {
-        let ((batches, queue), counts) = (mpsc::channel(), Arc::<Counts>::default());
+        let (batches, queue) = mpsc::channel();
+        let counts = Arc::<Counts>::default();
         let sender = Sender {
             connection: Connection::new(config, node),
             counts: counts.clone(),

@@ -118,7 +118,8 @@ impl Pid1 {
     /// directly. Does nothing unless both run.
     pub(super) fn connect_observer(&self, observer: Process, helper: Process) {
         let Some(end) = self.processes.channel(observer).map(AsFd::as_fd) else { return };
-        let (processes, end) = (&self.processes, Some(end));
+        let processes = &self.processes;
+        let end = Some(end);
         match helper {
             Process::Balancer => processes.try_send_with(helper, &ToBalancer::Observer, end),
             Process::Proxy => processes.try_send_with(helper, &ToProxy::Observer, end),

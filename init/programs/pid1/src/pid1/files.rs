@@ -67,7 +67,9 @@ impl Files {
     /// A health check of this service begins.
     pub(super) fn probing(&mut self, token: Token, id: ServiceId) {
         let service = self.service(id);
-        (service.probe, service.days, service.routes) = (Some(token), None, Routes::default());
+        service.probe = Some(token);
+        service.days = None;
+        service.routes = Routes::default();
         service.reloader.handle_check_start(clock::boottime());
     }
 
@@ -128,7 +130,8 @@ impl Pid1 {
         wanted: Digests,
         stored_on: Option<String>,
     ) {
-        (self.reload.files.wanted, self.reload.files.plan) = (wanted, None);
+        self.reload.files.wanted = wanted;
+        self.reload.files.plan = None;
         self.reload.files.serial += 1;
         let request =
             ToFiles::Activate { serial: self.reload.files.serial, stored_on: stored_on.clone() };
@@ -190,7 +193,8 @@ impl Pid1 {
                 self.node.files_replaced(clock::boottime());
                 self.drain();
             }
-            let (old, new) = (&self.reload.active.applied, &report.applied);
+            let old = &self.reload.active.applied;
+            let new = &report.applied;
             let advanced = (old.install, old.progress) != (new.install, new.progress);
             self.set_applied(report.applied, advanced);
         }
@@ -280,7 +284,8 @@ impl Pid1 {
         match *input {
             Input::Exited(id, _) => {
                 let service = files.service(id);
-                (service.days, service.days_of_files) = (None, None);
+                service.days = None;
+                service.days_of_files = None;
                 service.reloader.handle_stop();
                 self.certificate_seen(id, None);
             }

@@ -79,7 +79,8 @@ impl Pid1 {
         let Some(wanted) =
             nics.wanted.iter_mut().find(|wanted| plan::is(&wanted.id, &nic, nics.seen))
         else {
-            let (name, mac) = (&nic.name, Mac(nic.mac));
+            let name = &nic.name;
+            let mac = Mac(nic.mac);
             let text = format!("NIC {name} with MAC address {mac} is not in the cluster file");
             let _ = nics.unused.push(nic);
             return self.note(&Class::INFO, &text);
@@ -170,7 +171,8 @@ impl Pid1 {
             let members = self.ports.nics.wanted.iter().filter(|nic| nic.wire == at);
             let lost = members.filter(|nic| nic.lost == Some(true)).map(|nic| nic.id.to_string());
             let lost: Vec<_> = lost.collect();
-            let (port, members) = (wire.name().to_owned(), wire.nics.len());
+            let port = wire.name().to_owned();
+            let members = wire.nics.len();
             (!lost.is_empty()).then_some(DegradedBond { port, members, lost })
         });
         self.processes.try_send(Process::Admin, &FromNode::Bonds(bonds.collect()));

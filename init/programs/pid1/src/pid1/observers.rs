@@ -80,7 +80,8 @@ impl Pid1 {
     /// The admin child has new events for the state partition. They are not read here.
     pub(super) fn journal_changed(&mut self, events: Option<OwnedFd>) {
         if let Some(known) = &mut self.observers.journal {
-            (*known, self.observers.unstored) = (events, true);
+            *known = events;
+            self.observers.unstored = true;
         }
     }
 
@@ -137,8 +138,8 @@ impl Pid1 {
 
     /// Sends the state of time synchronization to the admin process, if NTP is configured.
     pub(super) fn publish_clock(&self) {
-        let (synchronized_at, problem) =
-            (self.observers.synchronized_at, self.observers.clock_problem.clone());
+        let synchronized_at = self.observers.synchronized_at;
+        let problem = self.observers.clock_problem.clone();
         if self.plan.duties.settings.contains_key(&Process::Time) {
             self.processes.try_send(Process::Admin, &FromNode::Clock { synchronized_at, problem });
         }

@@ -25,7 +25,8 @@ impl Panel {
         let is_due =
             new != self.shown || now < self.event_at + AFTERMATH || now >= self.drawn_at + QUIET;
         if is_due {
-            (self.drawn_at, self.shown) = (now, new);
+            self.drawn_at = now;
+            self.shown = new;
         }
         is_due
     }

@@ -148,7 +148,8 @@ impl Pid1 {
     pub(super) fn port_ready(&mut self, port: Port, index: u32, mac: [u8; 6], carrier: bool) {
         let carrier = self.ports.remembered(index).map_or(Some(carrier), |known| known.carrier);
         let Some(io) = self.ports.ports.get_mut(usize::from(port.0)) else { return };
-        (io.link, io.mac) = (Some(index), mac);
+        io.link = Some(index);
+        io.mac = mac;
         self.give(Input::PortReady(port, mac));
         self.carrier(port, carrier);
     }

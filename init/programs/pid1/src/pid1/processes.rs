@@ -90,10 +90,13 @@ impl Processes {
 
     /// Records a process that has just been started, with its channel and any deadline.
     pub(crate) fn register(&mut self, process: Process, channel: Channel) {
-        let (state, now) = (self.state(process), clock::boottime());
+        let state = self.state(process);
+        let now = clock::boottime();
         let deadline = process.spec().deadline();
         state.phase = deadline.map_or(Phase::Runs, |time| Phase::Ending(Some(now + time)));
-        (state.channel, state.started_at, state.heard_at) = (Some(channel), now, now);
+        state.channel = Some(channel);
+        state.started_at = now;
+        state.heard_at = now;
     }
 
     /// When the next action is due.

@@ -38,8 +38,8 @@ impl Pid1 {
         if !self.processes.runs(Process::Proxy) {
             return;
         }
-        let (mut situation, mut is_own) =
-            (Situation { marks: status.marks.clone(), ..Situation::default() }, false);
+        let mut situation = Situation { marks: status.marks.clone(), ..Situation::default() };
+        let mut is_own = false;
         for group in status.groups.iter().filter(|group| group.state == GroupState::Started) {
             situation.groups.push(group.name.as_str().to_owned());
         }

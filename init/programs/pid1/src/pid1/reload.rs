@@ -321,7 +321,9 @@ impl Pid1 {
     /// Stages an update. If it was applied earlier, also orders the switch to it.
     fn stage(&mut self, question: Question, config: &kodo_node::Config, staged: Staged) {
         let hash = staged.active.file;
-        let (token, kept, operator) = (question.token, question.kept, question.by.clone());
+        let token = question.token;
+        let kept = question.kept;
+        let operator = question.by.clone();
         // Without these trials, `kodo apply` does not order the switch.
         if !kept && hash != self.reload.active.file {
             self.try_settings(&staged.duties, hash);
@@ -483,14 +485,17 @@ impl Pid1 {
     fn activate(&mut self, staged: Staged) {
         let reload = &mut self.reload;
         let ActiveConfiguration { file, number, files, roots, versions, .. } = staged.active;
-        (reload.active.roots, reload.active.versions) = (roots, versions);
-        (reload.active.file, reload.active.number) = (file, number);
+        reload.active.roots = roots;
+        reload.active.versions = versions;
+        reload.active.file = file;
+        reload.active.number = number;
         // New digests are reported when the files are installed.
         reload.active.files.retain(|service, _| files.contains_key(service));
         reload.active.applied.certificates.retain(|service, _| {
             self.plan.duties.services.iter().flatten().any(|setup| setup.name == *service)
         });
-        (reload.running, reload.for_nodes) = (Ok(staged.running), staged.parts.nodes);
+        reload.running = Ok(staged.running);
+        reload.for_nodes = staged.parts.nodes;
         self.activate_files(staged.parts.files, files, staged.stored_on);
     }
 

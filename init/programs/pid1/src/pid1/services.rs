@@ -93,10 +93,8 @@ impl Pid1 {
             if setup.as_ref().is_some_and(|setup| !setup.jobs.is_empty()) {
                 self.services.presence.entry(id).or_default();
             }
-            let (failure, known) = (
-                self.node.poll_failure(ServiceId(id)),
-                self.services.failures.entry(id).or_default(),
-            );
+            let failure = self.node.poll_failure(ServiceId(id));
+            let known = self.services.failures.entry(id).or_default();
             let explain =
                 || ToSvc::Explain(ServiceId(id), failure.as_ref().map(Failure::to_string));
             if failure != *known && self.processes.try_send(Process::Svc, &explain()) {

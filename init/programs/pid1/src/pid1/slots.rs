@@ -78,7 +78,8 @@ impl Pid1 {
         disk.verdict.take_if(|verdict| {
             matches!(verdict, ToSlots::Confirm) && state.trial != Trial::Running
         });
-        let (found, image) = (before.slot.is_empty(), &disk.image);
+        let found = before.slot.is_empty();
+        let image = &disk.image;
         let line = match (state.trial, state.failed) {
             (Trial::Running, _) if found => {
                 disk.judge = Some(Judge::new(clock::boottime() + self.plan.settled));
@@ -88,7 +89,8 @@ impl Pid1 {
                 Some((Class::INFO, format!("image {image} is confirmed")))
             }
             (_, Some(failed)) if found => {
-                let (image, (reason, _)) = (&failed.image, failed.parts());
+                let image = &failed.image;
+                let (reason, _) = failed.parts();
                 Some((
                     Reason::Rollback.raised(),
                     format!("rolled back from image {image}: {reason}"),
@@ -96,7 +98,8 @@ impl Pid1 {
             }
             (Trial::Next, _) => {
                 // The image to roll back to was overwritten.
-                (disk.judge, disk.verdict) = (None, None);
+                disk.judge = None;
+                disk.verdict = None;
                 None
             }
             _ => None,
@@ -193,7 +196,8 @@ impl Pid1 {
 
     /// Reports the progress of an update, and judges an image on trial. Called every second.
     pub(super) fn judge_image(&mut self, status: &Status) {
-        let (image, loads_files) = (self.image_status(), self.loads_files());
+        let image = self.image_status();
+        let loads_files = self.loads_files();
         if image != self.told_slots {
             self.publish_slots();
         }

@@ -140,8 +140,8 @@ impl Pid1 {
     /// deadline, or handles an unanswered ping. Failed requests to the svc helper are ignored,
     /// because a hang of that helper is reported separately.
     fn end_phase(&mut self, process: Process) {
-        let (spec @ Spec { name, job, .. }, phase) =
-            (process.spec(), &mut self.processes.state(process).phase);
+        let spec @ Spec { name, job, .. } = process.spec();
+        let phase = &mut self.processes.state(process).phase;
         match core::mem::replace(phase, Phase::Late(None)) {
             Phase::Backoff(_) => self.start(process),
             Phase::Ending(_) => {
@@ -183,14 +183,17 @@ impl Pid1 {
     /// Handles a process's exit as its row of the table declares: resets the node, fails the task,
     /// or schedules a restart with backoff.
     pub(super) fn handle_exit(&mut self, process: Process, why: &str) {
-        let (spec, channel, now) = (process.spec(), self.disconnect(process), clock::boottime());
+        let spec = process.spec();
+        let channel = self.disconnect(process);
+        let now = clock::boottime();
         let state = self.processes.state(process);
         match (spec.death, core::mem::replace(&mut state.phase, Phase::Dead)) {
             (_, Phase::Dead) => return,
             (Death::Reset, _) => self.give(Input::HelperLost(spec.name)),
             (Death::TaskFails, _) => state.phase = Phase::Down,
             (Death::Restart, Phase::Renewed { .. }) => {
-                (state.phase, state.backoff) = (Phase::Backoff(now), Duration::ZERO);
+                state.phase = Phase::Backoff(now);
+                state.backoff = Duration::ZERO;
                 return;
             }
             (Death::Restart, _) => {
@@ -200,7 +203,8 @@ impl Pid1 {
                 } else {
                     (state.backoff * 2).clamp(BACKOFF_MIN, BACKOFF_MAX)
                 };
-                (state.phase, state.backoff) = (Phase::Backoff(now + pause), pause);
+                state.phase = Phase::Backoff(now + pause);
+                state.backoff = pause;
                 let text = format!(
                     "{} process: {why}; restarting it in {} ms",
                     spec.name,

@@ -97,7 +97,8 @@ impl Bench {
     fn of(file: &str, disk: Option<Channel>) -> Bench {
         let (bundle, cluster) = gathered(file);
         let (boot, running) = kodo_worker::loader::settings(bundle, &cluster, 0, false).unwrap();
-        let (plan, active) = (boot.plan, active(boot.active.file));
+        let plan = boot.plan;
+        let active = active(boot.active.file);
         let node = Node::new(*boot.config, 1, 2, clock::boottime());
         let mut processes = Processes::default();
         let [net_end, svc_end, dev_end] =

@@ -66,8 +66,9 @@ impl Pid1 {
         };
         let subject = Subject::Service(candidate.id, run);
         self.track_presence(candidate.id);
-        (self.trial.candidate, self.trial.check, self.trial.refusal) =
-            (Some(candidate), None, None);
+        self.trial.candidate = Some(candidate);
+        self.trial.check = None;
+        self.trial.refusal = None;
         self.tell_trial(News::Try(subject));
     }
 

@@ -39,7 +39,8 @@ impl Pid1 {
     /// Lets the helper set up the volumes, once all other drivers are loaded.
     pub(super) fn find_volumes(&mut self) {
         if let Some(volumes) = &mut self.volumes {
-            let (plan, secrets) = (&self.plan, self.plan.duties.secrets.clone());
+            let plan = &self.plan;
+            let secrets = self.plan.duties.secrets.clone();
             let setup = ToVolume::Setup(plan.volumes.clone(), secrets, plan.heartbeat.clone());
             // If this fails, no copy can be used, and the node logs that.
             volumes.begun = self.processes.send(Process::Volume, &setup).is_ok();
@@ -116,7 +117,8 @@ impl Pid1 {
 
     /// Passes on an operator's order.
     pub(super) fn volume_order(&mut self, token: Token, operator: &str, order: &VolumeOrder) {
-        let (name, action) = (order.volume.as_str(), order.action);
+        let name = order.volume.as_str();
+        let action = order.action;
         let silent = |id: VolumeId| {
             self.volumes.as_ref().is_some_and(|volume| volume.silent[usize::from(id.0)])
         };
@@ -204,7 +206,8 @@ impl Pid1 {
             FromVolume::Jobs(id) => {
                 if let Some(Some(setup)) = self.plan.volumes.get(usize::from(id.0)) {
                     // If this fails, jobs with a `max_age` count as new.
-                    let (request, records) = (ToSvc::Jobs(setup.name.clone()), attached.as_ref());
+                    let request = ToSvc::Jobs(setup.name.clone());
+                    let records = attached.as_ref();
                     self.processes.try_send_with(
                         Process::Svc,
                         &request,

@@ -84,7 +84,8 @@ impl Pid1 {
         } else {
             Some(kodo_sys::watchdog::Watchdog::from_fd(descriptor))
         };
-        let (name, granted) = (found.name.clone(), found.granted);
+        let name = found.name.clone();
+        let granted = found.granted;
         self.watchdog =
             Some(Watchdog { found, device, feedings: Feedings::default(), is_armed: true });
         self.give(Input::Watchdog { granted, name: &name, is_armed: true });
@@ -127,7 +128,8 @@ impl Pid1 {
             _ => return,
         };
         watchdog.is_armed = !watchdog.is_armed;
-        let (name, is_armed) = (name.clone(), watchdog.is_armed);
+        let name = name.clone();
+        let is_armed = watchdog.is_armed;
         self.note(&class, &format!("the watchdog {name} {news}"));
         self.give(Input::Watchdog { granted, name: &name, is_armed });
     }
@@ -157,7 +159,8 @@ mod tests {
 
     #[test]
     fn lasting_errors_and_silence_count_but_one_error_does_not() {
-        let (at, timeout) = (Duration::from_millis, Duration::from_secs(5));
+        let at = Duration::from_millis;
+        let timeout = Duration::from_secs(5);
         let mut feedings = Feedings { unconfirmed_since: Some(at(0)), failed_at: None };
         assert!(
             !feedings.have_failed(at(4_999), timeout) && feedings.have_failed(at(5_000), timeout)

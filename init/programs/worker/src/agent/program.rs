@@ -104,7 +104,8 @@ impl Agent {
             }
         };
         let score = state.join(score::FILE);
-        let (state, place) = (state.display().to_string(), root.display().to_string());
+        let state = state.display().to_string();
+        let place = root.display().to_string();
         let always = [
             ("OCF_ROOT", place.as_str()),
             ("OCF_RA_VERSION_MAJOR", "1"),

@@ -398,7 +398,8 @@ impl Runner {
         code: AgentCode,
         verdict: Option<Verdict>,
     ) {
-        let (agent, action) = (&self.agent.name, action.word(&self.agent.provider));
+        let agent = &self.agent.name;
+        let action = action.word(&self.agent.provider);
         match (cut, verdict, ended) {
             (Cut::Late, ..) => println!(
                 "{agent} {action}: no end after {} ms; killed",

@@ -62,7 +62,9 @@ fn kept(file: &Path) -> Option<i16> {
 
 /// Parses a command line of Pacemaker's tools (`crm_attribute(8)`).
 fn wish(promotion: bool, arguments: &[String]) -> Result<Wish, String> {
-    let (mut promotion, mut quiet, mut wish) = (promotion, false, None);
+    let mut promotion = promotion;
+    let mut quiet = false;
+    let mut wish = None;
     let mut arguments = arguments
         .iter()
         .flat_map(|argument| match argument.split_once('=') {

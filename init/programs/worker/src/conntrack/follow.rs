@@ -67,17 +67,22 @@ fn follow(shared: &Shared, peer: &String, address: IpAddr) -> Result<()> {
     let mut channel = shared
         .secure(&TcpStream::connect_timeout(&(address, PORT).into(), CONNECT)?, Side::Caller)?;
     channel.send(&Hello { node: shared.setup.node.clone(), is_current: Appended(true) })?;
-    let (mut table, mut reported_at) = (Table::open(PATIENCE)?, Instant::now());
+    let mut table = Table::open(PATIENCE)?;
+    let mut reported_at = Instant::now();
     // Whether all messages since the last `Begin` were applied, and whether one was an `End`.
-    let (mut is_sound, mut is_complete) = (false, false);
+    let mut is_sound = false;
+    let mut is_complete = false;
     loop {
-        let (message, copy) = (channel.receive()?, shared.copy.load(Ordering::Relaxed));
-        let (is_idle, is_active) = (matches!(message, Message::Idle), shared.state().is_active);
+        let message = channel.receive()?;
+        let copy = shared.copy.load(Ordering::Relaxed);
+        let is_idle = matches!(message, Message::Idle);
+        let is_active = shared.state().is_active;
         match if is_active { Message::Idle } else { message } {
             Message::Idle => is_sound = false,
             Message::Begin { lost } => {
                 shared.copy.store(copy ^ COPIES, Ordering::Relaxed);
-                (is_sound, is_complete) = (true, is_complete && !lost);
+                is_sound = true;
+                is_complete = is_complete && !lost;
             }
             Message::Check(batch) => {
                 let entries = adapted(batch, copy, shared.timers).into_iter();

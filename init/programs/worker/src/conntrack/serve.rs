@@ -101,11 +101,12 @@ impl Sender {
             return Err(ErrorKind::Interrupted.into());
         }
         self.channel.send(message)?;
-        (self.is_complete, self.sent_at) =
-            (self.channel.receive::<bool>()? && !self.has_lost, Instant::now());
+        self.is_complete = self.channel.receive::<bool>()? && !self.has_lost;
+        self.sent_at = Instant::now();
         self.shared.change(|state| {
             if let Some(follower) = state.followers.get_mut(&self.number) {
-                (follower.is_complete, follower.flushed) = (self.is_complete, self.flushed);
+                follower.is_complete = self.is_complete;
+                follower.flushed = self.flushed;
             }
         });
         Ok(())
@@ -156,7 +157,9 @@ impl Sender {
         if !self.is_current {
             return self.send_table(bits | DATAGRAMS, changes);
         }
-        let (mut part, mut earlier, mut result) = (Vec::new(), BTreeSet::new(), Ok(()));
+        let mut part = Vec::new();
+        let mut earlier = BTreeSet::new();
+        let mut result = Ok(());
         Table::open(PATIENCE)?.dump(bits, |change| {
             if result.is_ok() {
                 part.push(change);
@@ -202,7 +205,8 @@ impl Sender {
         let changes = Changes::follow(
             usize::try_from(kodo_sys::memory::total() / 64).unwrap_or(0).min(64 << 20),
         )?;
-        let (timers, mut copied_at) = (self.shared.timers, None::<Instant>);
+        let timers = self.shared.timers;
+        let mut copied_at = None::<Instant>;
         let mut recopy = timers.recopy;
         let [mut refresh_at, mut check_at] =
             [timers.refresh, timers.check].map(|wait| Instant::now() + wait);
@@ -214,13 +218,13 @@ impl Sender {
                 self.send(&Message::Begin { lost: !self.is_complete })?;
                 self.send_table(FORWARDED, &changes)?;
                 self.send(&Message::End)?;
-                (copied_at, recopy) =
-                    (Some(Instant::now()), timers.recopy.max(REST * now.elapsed()));
+                copied_at = Some(Instant::now());
+                recopy = timers.recopy.max(REST * now.elapsed());
             } else if now >= check_at {
                 self.check(FORWARDED, &changes)?;
                 let took = now.elapsed();
-                (refresh_at, check_at) =
-                    (now + took + timers.refresh, now + took + timers.check.max(REST * took));
+                refresh_at = now + took + timers.refresh;
+                check_at = now + took + timers.check.max(REST * took);
             } else if now >= refresh_at {
                 self.check(FORWARDED | DATAGRAMS, &changes)?;
                 refresh_at = Instant::now() + timers.refresh;

@@ -167,7 +167,8 @@ fn connection_that_was_busy_during_the_copy_survives_a_late_failover() {
 #[ignore = "needs root and nftables"]
 fn connection_survives_silence_after_a_burst_through_the_new_gateway() {
     let Some(site) = Site::new() else { return };
-    let (ends, _links) = (site.connect(), site.replicate(LARGE));
+    let ends = site.connect();
+    let _links = site.replicate(LARGE);
     site.route_through(2);
     // The standby must no longer be renewed.
     site.gateways[1].ip("link set peer down");

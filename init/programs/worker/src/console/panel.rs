@@ -36,7 +36,8 @@ pub(super) fn render(
     let (rows, columns) =
         size.map_or((25, 80), |(rows, columns)| (usize::from(rows), usize::from(columns)));
     // Writing to the last row or column would scroll.
-    let (rows, columns) = (rows.saturating_sub(1), columns.saturating_sub(1));
+    let rows = rows.saturating_sub(1);
+    let columns = columns.saturating_sub(1);
     let mut text = summary(status, machine, problems);
     text.push(format!("last event: {}", printable(&status.last_event)));
     text.push(String::new());
@@ -149,7 +150,8 @@ fn summary(status: &Status, machine: &Machine, problems: &[Problem]) -> Vec<Stri
         );
         let strangers = status.strangers.iter();
         for stranger in strangers.filter(|stranger| stranger.group == group.name) {
-            let (address, mac) = (&stranger.address, &stranger.mac);
+            let address = &stranger.address;
+            let mac = &stranger.mac;
             let _ = write!(line, "  {RED}{mac} answers for {address}{RESET}");
         }
         if let Some(first) = &group.waits_for {
@@ -208,7 +210,9 @@ fn held_back(node: &NodeStatus) -> String {
 }
 
 fn peer(node: &NodeStatus) -> String {
-    let (name, role, held) = (&node.name, role(node.role), held_back(node));
+    let name = &node.name;
+    let role = role(node.role);
+    let held = held_back(node);
     let mut line = format!("peer {BOLD}{name}{RESET}  {role}{held}");
     if let Some(silent) = node.silent {
         let _ = write!(line, "  heartbeat {} ms ago", silent.as_millis());
@@ -250,7 +254,9 @@ fn state(state: GroupState) -> (&'static str, &'static str) {
 
 fn age(time: Duration) -> String {
     let seconds = time.as_secs();
-    let (days, hours, minutes) = (seconds / 86_400, seconds / 3600 % 24, seconds / 60 % 60);
+    let days = seconds / 86_400;
+    let hours = seconds / 3600 % 24;
+    let minutes = seconds / 60 % 60;
     match (days, hours) {
         (0, 0) => format!("{minutes} min {} s", seconds % 60),
         (0, _) => format!("{hours} h {minutes} min"),

@@ -6,10 +6,12 @@ const INDENT: &str = "  ";
 /// Breaks a line at spaces, or within a word that is too long. A colour continues in the next row.
 pub(super) fn wrap(line: &str, columns: usize) -> Vec<String> {
     let mut rows = Vec::new();
-    let (mut rest, mut indent) = (line, "");
+    let mut rest = line;
+    let mut indent = "";
     while let Some(at) = break_at(rest, columns.saturating_sub(indent.len()).max(1)) {
         rows.push(format!("{indent}{}", rest[..at].trim_end()));
-        (rest, indent) = (rest[at..].trim_start(), INDENT);
+        rest = rest[at..].trim_start();
+        indent = INDENT;
     }
     rows.push(format!("{indent}{rest}"));
     rows
@@ -17,7 +19,9 @@ pub(super) fn wrap(line: &str, columns: usize) -> Vec<String> {
 
 /// The offset at which to break a text that is wider than `columns`.
 fn break_at(text: &str, columns: usize) -> Option<usize> {
-    let (mut width, mut space, mut in_escape) = (0, None, false);
+    let mut width = 0;
+    let mut space = None;
+    let mut in_escape = false;
     for (at, character) in text.char_indices() {
         if in_escape || character == '\x1b' {
             in_escape = !character.is_ascii_alphabetic();

@@ -157,7 +157,8 @@ impl<W: Write> File<'_, W> {
     /// Writes the packets of the ring's next block, and then sleeps to stay below [`RATE`]. Returns
     /// false if no block has arrived within `patience`.
     fn copy_block(&mut self, ring: &mut Ring, patience: Duration) -> Result<bool> {
-        let (before, began) = (self.bytes, Instant::now());
+        let before = self.bytes;
+        let began = Instant::now();
         let has_read = ring.read(patience, |packet| {
             if self.reached_limit().is_none() { self.write_packet(&packet) } else { Ok(()) }
         })?;
@@ -191,7 +192,8 @@ fn capture(socket: OwnedFd, task: &CaptureTask, stream: Stream) -> Result<()> {
     };
     let mut file = File { out: stream.accept()?, task, bytes: 0, packets: 0, lost: 0 };
     file.write_header()?;
-    let (began, mut report_at) = (Instant::now(), PROGRESS);
+    let began = Instant::now();
+    let mut report_at = PROGRESS;
     let duration = Duration::from_millis(request.duration_ms);
     while file.reached_limit().is_none() && began.elapsed() < duration {
         file.copy_block(&mut ring, LOOK)?;

@@ -57,8 +57,8 @@ fn report(
     result: &Result<Option<IpAddr>>,
 ) -> Result<()> {
     let duration_us = began.elapsed().as_micros().try_into().unwrap_or(u64::MAX);
-    let (source, error) =
-        (result.as_ref().ok().copied().flatten(), result.as_ref().err().map(explained));
+    let source = result.as_ref().ok().copied().flatten();
+    let error = result.as_ref().err().map(explained);
     lines.item(&Attempt { addresses, source, duration_us, error })?;
     lines.out.flush()
 }

@@ -115,7 +115,8 @@ impl Server {
             return stream.link.send(&Begin::Busy);
         }
         let (ours, theirs) = seqpacket::pair()?;
-        let (svc, first_request) = (Link::new(ours), u64::from_le_bytes(machine::random()?));
+        let svc = Link::new(ours);
+        let first_request = u64::from_le_bytes(machine::random()?);
         let session = Arc::new(Session {
             key: key.clone(),
             events: Mutex::new((first_event, stream.accept()?)),
@@ -153,10 +154,13 @@ impl Session {
 
     /// Sends events until the command has ended and its output is complete.
     fn relay(&self, mut svc: Link) -> Result<()> {
-        let (poller, mut ready, began) = (Poller::new()?, Ready::new(), Instant::now());
+        let poller = Poller::new()?;
+        let mut ready = Ready::new();
+        let began = Instant::now();
         poller.add(&svc, SVC, Interest::Read)?;
-        let (mut pipes, mut ended, mut buffer) =
-            (BTreeMap::<u64, File>::new(), None, vec![0; 64 << 10]);
+        let mut pipes = BTreeMap::<u64, File>::new();
+        let mut ended = None;
+        let mut buffer = vec![0; 64 << 10];
         while began.elapsed() < PROOF || lock(&self.svc).1.is_none() {
             if let Some(result) = ended.take_if(|_| pipes.is_empty()) {
                 return self.send(&Event::Ended(result));

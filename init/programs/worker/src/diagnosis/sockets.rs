@@ -30,7 +30,8 @@ fn parse_address(text: &str) -> Option<SocketAddr> {
 pub(super) fn parse(line: &str, protocol: u8, listening: &mut BTreeSet<u16>) -> Option<Connection> {
     let words = Vec::from_iter(line.split_ascii_whitespace());
     let [_, local, peer, state, _, _, _, user, _, inode, ..] = words[..] else { return None };
-    let (local, peer) = (parse_address(local)?, parse_address(peer)?);
+    let local = parse_address(local)?;
+    let peer = parse_address(peer)?;
     let state = match state {
         _ if peer.port() == 0 => "listening",
         "01" => "established",

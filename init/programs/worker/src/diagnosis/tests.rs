@@ -38,7 +38,8 @@ fn accepted(mut stream: Link) -> Channel {
 }
 
 fn content(stream: &Channel) -> Vec<u8> {
-    let (mut all, mut part) = (Vec::new(), vec![0; PART]);
+    let mut all = Vec::new();
+    let mut part = vec![0; PART];
     while let length @ 1.. = stream.receive_waiting(&mut part).unwrap().len {
         all.extend(&part[..length]);
     }
@@ -47,7 +48,8 @@ fn content(stream: &Channel) -> Vec<u8> {
 
 /// The items of a stream, which must be complete.
 fn items<T: DeserializeOwned>((_pid1, stream): (Link, Link)) -> Vec<T> {
-    let (text, mut all) = (String::from_utf8(content(&accepted(stream))).unwrap(), Vec::new());
+    let text = String::from_utf8(content(&accepted(stream))).unwrap();
+    let mut all = Vec::new();
     for line in text.lines() {
         match serde_json::from_str(line).unwrap() {
             Line::Item(item) => all.push(item),

@@ -102,7 +102,8 @@ fn a_read_only_user_fails_every_check() {
 fn a_fenced_node_that_stays_off_is_reported() {
     let endpoint = Endpoint::start();
     let mut state = endpoint.state.lock().unwrap();
-    (state.power, state.ignores) = ("Off", usize::MAX);
+    state.power = "Off";
+    state.ignores = usize::MAX;
     drop(state);
     let device = Device { timeout: Duration::from_secs(5), ..endpoint.device() };
     let mut pid1 = child_with(device, CHECK);

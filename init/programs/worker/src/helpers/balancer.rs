@@ -72,7 +72,8 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
         }
     };
     kernel::load(&setup.balancers)?;
-    let (poller, mut ipvs) = (Poller::new()?, Ipvs::open(PATIENCE)?);
+    let poller = Poller::new()?;
+    let mut ipvs = Ipvs::open(PATIENCE)?;
     let (rules, health) = Rules::adopt(&mut ipvs, &setup.balancers)?;
     // A takeover may have happened while no helper ran.
     kernel::adopt_unknown(true)?;
@@ -151,7 +152,9 @@ impl Helper {
     /// Ends only with PID 1. Other errors are logged, and what failed is tried again.
     fn serve(&mut self) -> Result<()> {
         self.poller.add(&self.pid1, KEY_PID1, Interest::Read)?;
-        let (mut ready, mut due, mut logged) = (Ready::new(), Duration::ZERO, String::new());
+        let mut ready = Ready::new();
+        let mut due = Duration::ZERO;
+        let mut logged = String::new();
         self.update()?;
         loop {
             let now = clock::boottime();
@@ -343,7 +346,8 @@ impl Helper {
                     .entries()
                     .filter_map(|(key, entry)| Some((key, *self.health.get(&entry)?)))
                     .collect();
-                (self.targets, self.setup) = (targets(&setup.balancers), setup);
+                self.targets = targets(&setup.balancers);
+                self.setup = setup;
                 let kept =
                     |(key, entry)| Some((entry, old.iter().find(|(known, _)| *known == key)?.1));
                 self.health = self.entries().filter_map(kept).collect();
@@ -438,7 +442,8 @@ impl Helper {
     /// Brings the kernel's rules up to date.
     fn update(&mut self) -> Result<()> {
         self.report_servers()?;
-        let (setup, marks) = (&self.setup, &self.situation.marks);
+        let setup = &self.setup;
+        let marks = &self.situation.marks;
         let updated = self.ipvs.set_timeouts(setup.timeouts.all().map(|(_, time)| seconds(time)));
         let updated = updated.and_then(|()| {
             self.rules.update(&mut self.ipvs, &setup.balancers, &self.health, marks, self.is_full)

@@ -72,7 +72,8 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
 impl Helper {
     fn announce(&mut self, speaker: Speaker, routes: Vec<(IpAddr, Preference)>) {
         self.trial.take_if(|_| self.speaker.as_ref() != Some(&speaker));
-        (self.speaker, self.routes) = (Some(speaker), routes);
+        self.speaker = Some(speaker);
+        self.routes = routes;
     }
 
     fn try_out(&mut self, staged: Option<Speaker>) {

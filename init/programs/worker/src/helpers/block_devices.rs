@@ -295,7 +295,8 @@ mod tests {
             let found = find_in(&class, name).into_iter();
             found.map(|one| one.device).collect::<Vec<_>>()
         };
-        let (found, other) = (names("kodo-state"), names("kodo"));
+        let found = names("kodo-state");
+        let other = names("kodo");
         fs::remove_dir_all(&class).unwrap();
         assert_eq!(found, ["sdb1", "vda2"]);
         assert!(other.is_empty());

@@ -224,7 +224,8 @@ impl Helper {
                     self.restore_all();
                 }
                 self.persistence.cancel();
-                (self.serial, self.progress) = (serial, 0);
+                self.serial = serial;
+                self.progress = 0;
                 self.applied = Applied { install: Install::Working, ..Applied::default() };
                 self.written = stored_on.is_some();
                 if let Some(device) = stored_on {
@@ -238,7 +239,8 @@ impl Helper {
             ToFiles::Partition(device) if device == self.partition => {}
             ToFiles::Partition(device) => {
                 self.persistence.cancel();
-                (self.partition, self.written) = (device, false);
+                self.partition = device;
+                self.written = false;
                 self.set_storage(Storage::None);
             }
             ToFiles::Transfer(token) => {
@@ -368,14 +370,18 @@ impl Helper {
                 let is_complete = self.store.missing(&active.wanted).next().is_none();
                 match is_complete {
                     true => self.commit(&plan),
-                    false => (self.applied.install, self.written) = (Install::Missing, false),
+                    false => {
+                        self.applied.install = Install::Missing;
+                        self.written = false;
+                    }
                 }
             }
             self.keep(&plan);
         }
         let now = clock::boottime();
         if self.progress != self.applied.progress && now >= self.progress_reported_at + TICK {
-            (self.applied.progress, self.progress_reported_at) = (self.progress, now);
+            self.applied.progress = self.progress;
+            self.progress_reported_at = now;
         }
         let services = self.active.iter().flat_map(|active| &active.plan.services);
         let sites = services
@@ -454,7 +460,8 @@ impl Helper {
 
     fn install_failed(&mut self, why: String) {
         self.log(Class::WARN, format!("the applied files are not installed: {why}"));
-        (self.applied.install, self.applied.install_error) = (Install::Failed, why);
+        self.applied.install = Install::Failed;
+        self.applied.install_error = why;
     }
 
     fn log(&mut self, class: Class, text: String) {

@@ -41,8 +41,8 @@ fn nft(options: &str, script: &str) -> std::result::Result<(), String> {
 
 /// Loads the filter's kernel modules, and sets the size and sysctls of connection tracking.
 fn prepare_kernel() -> Result<()> {
-    let (mut index, entries) =
-        (Index::of_this_kernel(), Sizes::of_this_machine().conntrack_entries());
+    let mut index = Index::of_this_kernel();
+    let entries = Sizes::of_this_machine().conntrack_entries();
     index.set_parameters("nf_conntrack", format!("hashsize={}", entries / 4));
     for module in MODULES {
         index.load_with_dependencies(module)?;
@@ -148,10 +148,9 @@ impl Helper {
                 if is_open && self.drops.is_none() {
                     self.drops = nflog::Group::bind(script::LOG_GROUP, TICK).ok();
                 }
-                (self.summary, self.rules) = (
-                    FilterSummary { file: kodo_api::hash(file), ..FilterSummary::default() },
-                    rules.into_iter().map(api_rule).collect(),
-                );
+                self.summary =
+                    FilterSummary { file: kodo_api::hash(file), ..FilterSummary::default() };
+                self.rules = rules.into_iter().map(api_rule).collect();
             }
         }
     }

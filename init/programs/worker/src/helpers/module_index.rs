@@ -197,7 +197,8 @@ fn bus(alias: &str) -> &str {
 
 /// Shell patterns as modules use them: `*`, `?` and `[a-z]`.
 fn matches(pattern: &[u8], text: &[u8]) -> bool {
-    let (mut p, mut t) = (0, 0);
+    let mut p = 0;
+    let mut t = 0;
     // Where to continue when the last `*` has to match one more byte.
     let mut retry: Option<(usize, usize)> = None;
     while t < text.len() {

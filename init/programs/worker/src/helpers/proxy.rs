@@ -79,7 +79,9 @@ struct Helper {
 }
 
 pub(crate) fn run(mut pid1: Link) -> Result<()> {
-    let (poller, mut ready, mut helper) = (Poller::new()?, Ready::new(), Helper::default());
+    let poller = Poller::new()?;
+    let mut ready = Ready::new();
+    let mut helper = Helper::default();
     poller.add(&pid1, KEY_PID1, Interest::Read)?;
     helper.wish = std::fs::read(WISH)
         .ok()
@@ -119,10 +121,8 @@ impl Helper {
     fn follow_servers(&mut self) -> Option<Duration> {
         let situation = self.situation.as_ref()?;
         let follow = |instance: &Instance| {
-            let (master, local) = (
-                Master::of(&instance.service),
-                self.locals.entry(instance.service.clone()).or_default(),
-            );
+            let master = Master::of(&instance.service);
+            let local = self.locals.entry(instance.service.clone()).or_default();
             local.chosen.extend(master.iter().flat_map(|master| master.chosen(instance)).flatten());
             let unknown =
                 || instance.compared.values().copied().fold(Unserved::default(), Unserved::and);
@@ -227,13 +227,13 @@ impl Helper {
     /// another call is needed soon.
     fn advance(&mut self, pid1: &mut Link) -> Result<bool> {
         let Some(situation) = &self.situation else { return Ok(true) };
-        let (now, mut is_stored, mut is_read) = (clock::boottime(), true, true);
+        let now = clock::boottime();
+        let mut is_stored = true;
+        let mut is_read = true;
         match (&situation.partition, &self.acme) {
             (Some((device, is_own)), Some(acme)) => {
-                let (was_read, state) = (
-                    self.store.content.is_some(),
-                    Some(&self.wish.state).filter(|state| *is_own && !state.is_empty()),
-                );
+                let was_read = self.store.content.is_some();
+                let state = Some(&self.wish.state).filter(|state| *is_own && !state.is_empty());
                 is_stored = self.store.advance(now, device, state);
                 // Newly read content goes to the acme process. If that fails, it is read again.
                 self.store
@@ -246,7 +246,8 @@ impl Helper {
         }
         let mut trouble =
             self.store.trouble.as_ref().map(|why| format!("certificates cannot be stored: {why}"));
-        let (mut is_loaded, mut waits) = (true, !is_stored && trouble.is_none());
+        let mut is_loaded = true;
+        let mut waits = !is_stored && trouble.is_none();
         for instance @ Instance { service, port, .. } in &self.instances {
             let local = self.locals.entry(service.clone()).or_default();
             let progress = local

@@ -80,7 +80,8 @@ impl Helper {
             ));
         }
         if let Some((devices, disk)) = found.pop() {
-            (self.devices, self.disk) = (devices.into(), Some(disk));
+            self.devices = devices.into();
+            self.disk = Some(disk);
         }
         self.change(BootDisk::note_rollback)?;
         self.send_state()

@@ -171,7 +171,8 @@ fn check(
         return Ok(Some(CheckSetup { setup, is_partial: true, timeout }));
     }
     let Some(launch) = service.check_command(start)? else { return Ok(None) };
-    (setup.program, setup.arguments) = (launch.command, launch.arguments);
+    setup.program = launch.command;
+    setup.arguments = launch.arguments;
     Ok(Some(CheckSetup { setup, is_partial: root.check_lacks_hook, timeout }))
 }
 
@@ -181,7 +182,8 @@ pub(super) fn digests(
     update: &AnyUpdate,
     known: &Digests,
 ) -> Result<(Digests, Vec<String>), String> {
-    let (mut digests, mut lines) = (Digests::new(), Vec::new());
+    let mut digests = Digests::new();
+    let mut lines = Vec::new();
     for Service { name, .. } in cluster.services.iter().filter(|service| service.files.is_some()) {
         let new = update.listing(name);
         let old = known.get(name).copied();

@@ -136,7 +136,8 @@ impl Deploys {
                     previous.root.replaces.is_none() && Some(&previous.root) != original
                 });
                 if versions.was_replaced(service) {
-                    (record.deployed, record.previous) = (None, None);
+                    record.deployed = None;
+                    record.previous = None;
                 }
             }
         }
@@ -174,8 +175,8 @@ pub(super) fn merge(known: &Known, mut foreign: Manifest) -> Option<(Manifest, b
     let mut has_newer = false;
     for (service, mut record) in std::mem::take(&mut foreign.history.services) {
         let Some(root) = running.versions.root(&service) else { continue };
-        let (their_root, their_files) =
-            (foreign.roots.remove(&service), foreign.listings.remove(&service));
+        let their_root = foreign.roots.remove(&service);
+        let their_files = foreign.listings.remove(&service);
         let ours = describe(root, own.listings.get(&service), own.history.services.get(&service));
         let theirs =
             describe(their_root.as_ref().unwrap_or(root), their_files.as_ref(), Some(&record));
@@ -193,7 +194,8 @@ pub(super) fn merge(known: &Known, mut foreign: Manifest) -> Option<(Manifest, b
             continue;
         } else {
             let is_same = (&ours.origin, &ours.files) == (&theirs.origin, &theirs.files);
-            (record.deployed, record.previous) = (record.deployed.filter(|_| is_same), None);
+            record.deployed = record.deployed.filter(|_| is_same);
+            record.previous = None;
         }
         own.history.services.insert(service, record);
     }

@@ -31,7 +31,8 @@ pub(super) fn by_image(known: &Known, sealed: Vec<u8>) -> Outcome<(u64, Vec<Stri
     let running = parse(&known.running.bundle)?;
     let update = AnyUpdate::open(sealed, &running.keys, running.file_hash())?;
     let image = parse(update.bundle())?;
-    let (in_image, mut replaced) = (certificates(&image, &update), Vec::new());
+    let in_image = certificates(&image, &update);
+    let mut replaced = Vec::new();
     for (service, applied) in &known.running.certificates {
         for (path, id) in applied {
             replaced.extend(match in_image.get(service).and_then(|all| all.get(path)) {

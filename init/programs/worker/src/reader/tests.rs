@@ -490,7 +490,8 @@ impl Deployed {
 
     /// Boots an image, and reads the update that the node has stored.
     fn boot((container, files): (&str, &str), stored: Option<&[u8]>) -> Deployed {
-        let (text, listings) = (&Deployed::text(""), Deployed::listings(files));
+        let text = &Deployed::text("");
+        let listings = Deployed::listings(files);
         let digests = Digests::from([("web".to_owned(), listings["web"].digest)]);
         let image = || Running {
             versions: Versions::new(&gathered(text, "old").1, root(text, container), &digests),
@@ -511,7 +512,8 @@ impl Deployed {
         let keys = &self.0.image.config.engine.keys;
         let keep = |key| made.update.keep(&key, self.0.active.image, [2; 12]).unwrap();
         let kept = [keys[0].clone(), kodo_sealed::peer_key(keys)].map(keep);
-        (self.0.running, self.0.active) = (made.keeps, made.read.active);
+        self.0.running = made.keeps;
+        self.0.active = made.read.active;
         Ok(kept)
     }
 

@@ -55,7 +55,8 @@ impl Versions {
             }
             AnyUpdate::Inline(_) => Default::default(),
         };
-        let (mut roots, mut replaced) = (Roots::new(), Vec::new());
+        let mut roots = Roots::new();
+        let mut replaced = Vec::new();
         for service @ Service { name, .. } in
             cluster.services.iter().filter(|service| service.is_deployable())
         {

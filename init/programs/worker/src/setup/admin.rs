@@ -22,7 +22,8 @@ fn name(text: &str) -> Name {
 }
 
 pub(super) fn admin(cluster: &Cluster, position: usize) -> Option<AdminConfig> {
-    let (admin, node) = (cluster.admin.as_ref()?, &cluster.nodes[position]);
+    let admin = cluster.admin.as_ref()?;
+    let node = &cluster.nodes[position];
     let others = cluster.nodes.iter().filter(|other| other.name != node.name);
     let local = notify(cluster, node).map(|setup| secrets::sha256(setup.token.expose()));
     Some(AdminConfig {

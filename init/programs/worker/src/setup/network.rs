@@ -11,8 +11,8 @@ use crate::helpers::net::host_prefix;
 pub(super) fn wires(cluster: &Cluster, node: &Node) -> Vec<WirePlan> {
     let mut wires: Vec<WirePlan> = Vec::new();
     for (at, nic) in node.nics.iter().enumerate() {
-        let (port, rings) =
-            (port(cluster, node, at), nic.tuning.rings.map(|size| size.map(u32::from)));
+        let port = port(cluster, node, at);
+        let rings = nic.tuning.rings.map(|size| size.map(u32::from));
         let is_quiet = nic.role == NicRole::Crossover && !nic.forward && cluster.volumes.is_empty();
         if let Some(wire) = wires.iter_mut().find(|wire| wire.nics == nic.nics()) {
             wire.setup.ports.push(port);
@@ -42,7 +42,8 @@ pub(super) fn wires(cluster: &Cluster, node: &Node) -> Vec<WirePlan> {
 fn port(cluster: &Cluster, node: &Node, at: usize) -> PortSetup {
     let nic = &node.nics[at];
     let prefixed = |cidr: &Cidr| (cidr.address, cidr.prefix);
-    let (public, udp) = (nic.role == NicRole::Lan, nic.heartbeat == Transport::Udp);
+    let public = nic.role == NicRole::Lan;
+    let udp = nic.heartbeat == Transport::Udp;
     let mut asked =
         cluster.ping.iter().chain(cluster.witness.as_ref().map(|witness| &witness.address));
     let routed = !nic.gateways.is_empty() || !nic.routes.is_empty();

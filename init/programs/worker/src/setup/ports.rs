@@ -98,7 +98,8 @@ fn own(cluster: &Cluster, service: &Service) -> Vec<Use> {
     let mut uses = Vec::from_iter(ports(service).map(|port| Use::Bind(port, None)));
     if service.proxies_of.is_some() {
         // HAProxy's command sockets, and its exchange of sessions.
-        let (commands, peers) = (Tcp(service.port), Tcp(service.port + 1));
+        let commands = Tcp(service.port);
+        let peers = Tcp(service.port + 1);
         uses.extend([Use::Reach(commands), Use::Bind(peers, None)]);
         // Earlier releases accept a service on this port.
         let is_shared = cluster.services.iter().flat_map(ports).any(|port| port == peers);

@@ -13,7 +13,8 @@ use kodo_settings::acme::{Setup, Wanted};
 /// Adds HAProxy's limits on open files, threads and connections to the setup of a service that runs
 /// proxies. They do not affect the cluster file's hash.
 pub(super) fn service(mut setup: ServiceSetup) -> ServiceSetup {
-    (setup.open_files, setup.bounds.pids) = (haproxy::OPEN_FILES, haproxy::THREADS);
+    setup.open_files = haproxy::OPEN_FILES;
+    setup.bounds.pids = haproxy::THREADS;
     // HAProxy always gets the descriptor, so that a reload can turn the request log on.
     setup.request_log = Some(haproxy::REQUEST_LOG);
     let limit = format!("{}={}", haproxy::NODE_LIMIT, Sizes::of_this_machine().proxy_connections());
@@ -34,7 +35,8 @@ fn instance(cluster: &Cluster, service: &Service) -> Instance {
             instance.ordering.push((proxy.name.clone(), proxy.acme.clone()));
         }
         for (number, route) in (1..).zip(&proxy.routes) {
-            let (name, failover) = (format!("{}.{number}", proxy.name), proxy.failover(route));
+            let name = format!("{}.{number}", proxy.name);
+            let failover = proxy.failover(route);
             for server in &route.servers {
                 match server.emergency {
                     true => instance.emergency.insert((name.clone(), server.address.into())),

@@ -88,7 +88,8 @@ pub(super) fn volume(
 
 /// The name of the crossover that a replication uses, if the LAN can carry its addresses.
 fn crossover(cluster: &Cluster, node: usize, way: &Replication) -> Option<String> {
-    let (own, lan) = (way.crossover?.own, way.lan?.own);
+    let own = way.crossover?.own;
+    let lan = way.lan?.own;
     let mut nics = cluster.nodes[node].nics.iter();
     let port = nics.position(|nic| nic.addresses.iter().any(|cidr| cidr.address == own))?;
     let is =

@@ -42,7 +42,9 @@ pub(super) fn request(nonce: [u8; 8]) -> [u8; LENGTH] {
 /// `sent` and `arrived` are this machine's times of the request and the answer, in microseconds
 /// since 1970.
 pub(super) fn read(packet: &[u8; LENGTH], nonce: [u8; 8], sent: i64, arrived: i64) -> Answer {
-    let (leap, mode, stratum) = (packet[0] >> 6, packet[0] & 7, packet[1]);
+    let leap = packet[0] >> 6;
+    let mode = packet[0] & 7;
+    let stratum = packet[1];
     let word = |at: usize| u32::from_be_bytes(std::array::from_fn(|n| packet[at + n]));
     // The seconds wrap in 2036. This is right until 2106.
     let time = |at| {

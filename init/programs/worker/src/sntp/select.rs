@@ -58,7 +58,8 @@ impl Selector {
     /// Returns the correction of the clock and any problems, and sets the pause until the next
     /// round.
     pub(super) fn judge(&mut self, uptime: Duration, round: &[(&str, Answer)]) -> Report {
-        let (mut offsets, mut problems) = (Vec::new(), Vec::new());
+        let mut offsets = Vec::new();
+        let mut problems = Vec::new();
         // A rate limit fades, because a pool's name resolves to other servers after a while.
         self.floor -= self.floor / 16;
         for (name, answer) in round {
@@ -165,11 +166,13 @@ fn majority(
     let largest =
         (0..offsets.len()).map(group).max_by_key(ExactSizeIterator::len).unwrap_or_default();
     let others = [&offsets[..largest.start], &offsets[largest.end..]].concat();
-    let (count, agreeing) = (largest.len(), &offsets[largest]);
+    let count = largest.len();
+    let agreeing = &offsets[largest];
     if count <= others.len() {
         return Err(format!("the NTP servers disagree: {}", describe(offsets)));
     }
-    let ((upper, _), (lower, _)) = (agreeing[count / 2], agreeing[(count - 1) / 2]);
+    let (upper, _) = agreeing[count / 2];
+    let (lower, _) = agreeing[(count - 1) / 2];
     let median = upper.midpoint(lower);
     if count * 2 <= servers && !agree(median, 0) {
         return Err(format!("too few NTP servers answer to confirm {}", describe(agreeing)));
@@ -202,7 +205,8 @@ mod tests {
 
     #[test]
     fn last_server_of_two_sets_the_clock_once_the_other_is_absent() {
-        let (mut selector, mut uptime) = (Selector::default(), Duration::from_secs(10));
+        let mut selector = Selector::default();
+        let mut uptime = Duration::from_secs(10);
         while round(&mut selector, uptime, &[AHEAD, Answer::None]).correction != Some(Step(HOUR)) {
             uptime += selector.pause();
             assert!(uptime < 2 * ABSENT);
@@ -230,7 +234,8 @@ mod tests {
 
     #[test]
     fn running_node_steps_after_three_equal_rounds() {
-        let (right, ahead) = (&[RIGHT; 2][..], &[AHEAD; 2][..]);
+        let right = &[RIGHT; 2][..];
+        let ahead = &[AHEAD; 2][..];
         let all = corrections([ahead, ahead, right, ahead, ahead, ahead]);
         assert_eq!(all, [Unknown, Unknown, Slew(0), Unknown, Unknown, Step(HOUR)]);
         assert_eq!(corrections([&[RIGHT, Answer::None]]), [Slew(0)]);

@@ -74,7 +74,8 @@ impl FromRequestParts<Arc<App>> for OperatorOrMember {
 
 /// Admits another node, or the holder of one of the `tokens`.
 async fn admit_member(app: &App, parts: &Parts, tokens: &[Token]) -> Result<(), Failure> {
-    let (config, reads) = (app.config(), parts.method == Method::GET);
+    let config = app.config();
+    let reads = parts.method == Method::GET;
     let is_small =
         reads || content_length(&parts.headers).is_some_and(|length| length <= limits::MEMBER_BODY);
     if is_small && members::is_signed(&config, parts) {

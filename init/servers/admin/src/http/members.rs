@@ -37,8 +37,8 @@ pub(crate) fn is_signed(config: &AdminConfig, request: &Parts) -> bool {
     else {
         return false;
     };
-    let (target, length) =
-        (request.uri.to_string(), super::content_length(&request.headers).unwrap_or(0));
+    let target = request.uri.to_string();
+    let length = super::content_length(&request.headers).unwrap_or(0);
     let fits = |key, age| {
         signature(key, &challenge(config, age), &request.method, &target, length)
             .as_bytes()

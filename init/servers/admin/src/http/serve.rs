@@ -36,7 +36,8 @@ pub(crate) enum Transport {
 
 /// Starts to serve every address, in the background.
 pub(crate) fn start(app: &Arc<App>) {
-    let (router, config) = (routes::router(Arc::clone(app)), app.config());
+    let router = routes::router(Arc::clone(app));
+    let config = app.config();
     let connections = Arc::new(Mutex::new(Connections::default()));
     let local = config.local_token.as_ref().map(|_| (Ipv4Addr::LOCALHOST.into(), Transport::Local));
     for (address, transport) in

@@ -139,7 +139,8 @@ mod tests {
 
     #[test]
     fn only_the_end_of_the_previous_boot_counts() {
-        let (boots, known) = (("a2", Other), |cause: &str| Finding::Unplanned(Some(cause.into())));
+        let boots = ("a2", Other);
+        let known = |cause: &str| Finding::Unplanned(Some(cause.into()));
         for (events, expected) in [
             (&[boots, ("b", NodeUp)][..], Finding::Nothing),
             (&[("b", NodeFenced), boots], Finding::Nothing),

@@ -77,7 +77,8 @@ impl Heard {
 pub(crate) async fn listen(app: Arc<App>) {
     let config = app.config();
     let AdminConfig { others, port, .. } = &*config;
-    let (node, heard) = (&app.node, &app.heard);
+    let node = &app.node;
+    let heard = &app.heard;
 
     let mut refused = None;
     loop {

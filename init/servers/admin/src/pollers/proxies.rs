@@ -41,7 +41,8 @@ pub(crate) async fn watch(app: Arc<App>, proxy: Proxies) {
     loop {
         sleep(limits::PROXY_LOOK).await;
         for route in routes(&proxy).await {
-            let (outage, Balancer { name, servers, .. }) = (route.outage(), route);
+            let outage = route.outage();
+            let Balancer { name, servers, .. } = route;
             let used = |server: &Server| {
                 (
                     server.address.clone(),

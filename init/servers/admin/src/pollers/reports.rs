@@ -177,7 +177,8 @@ pub(crate) async fn answer(
     let mut status = app.local_status().await?;
     let faults = app.node.faults();
     api::judge(&mut status, &faults);
-    let (state, config) = (own(&app, &status), app.config());
+    let state = own(&app, &status);
+    let config = app.config();
     let output = question.run.zip(question.line).map(|known| {
         lock(&app.node.output).copy(
             &config.node,
@@ -220,8 +221,11 @@ pub(crate) async fn answer(
 pub(crate) async fn poll(app: Arc<App>, (name, addresses): (Name, Vec<IpAddr>)) {
     let config = app.config();
     let pause = limits::REPORT * u32::try_from(config.nodes.len().div_ceil(4)).unwrap_or(1).max(1);
-    let (mut boot, mut after, mut fastest) = (String::new(), 0, u64::MAX);
-    let (mut run, mut line) = (0, 0);
+    let mut boot = String::new();
+    let mut after = 0;
+    let mut fastest = u64::MAX;
+    let mut run = 0;
+    let mut line = 0;
     for address in addresses.iter().cycle() {
         loop {
             sleep(pause).await;
@@ -231,13 +235,15 @@ pub(crate) async fn poll(app: Arc<App>, (name, addresses): (Name, Vec<IpAddr>)) 
             let path = format!(
                 "{PATH}?request={request}&boot={boot}&after={after}&run={run}&line={line}{past}"
             );
-            let (address, asked) = (SocketAddr::new(*address, config.port), uptime_ms());
+            let address = SocketAddr::new(*address, config.port);
+            let asked = uptime_ms();
             let answer = timeout(
                 limits::FILE_TIMEOUT,
                 members::request(&app, address, &path, None, limits::REPORT_BYTES),
             )
             .await;
-            let (arrived, time_ms) = (uptime_ms(), now_ms());
+            let arrived = uptime_ms();
+            let time_ms = now_ms();
             let json = answer
                 .ok()
                 .flatten()
@@ -249,15 +255,18 @@ pub(crate) async fn poll(app: Arc<App>, (name, addresses): (Name, Vec<IpAddr>)) 
             let booted_ms = time_ms.saturating_sub(report.uptime_ms);
             let mut journal = lock(&app.journal);
             if boot != report.own.boot {
-                (after, fastest) = (0, u64::MAX);
+                after = 0;
+                fastest = u64::MAX;
             }
-            (boot, after) = (report.own.boot.clone(), after.max(report.own.next()));
+            boot = report.own.boot.clone();
+            after = after.max(report.own.next());
             let ahead = report.own.booted_ms.wrapping_sub(booted_ms).cast_signed();
             for mut run in report.past.into_iter().chain([report.own]) {
                 run.booted_ms = run.booted_ms.saturating_add_signed(ahead.saturating_neg());
                 journal.merge(run, true);
             }
-            (run, line) = (report.output.run, report.output.next);
+            run = report.output.run;
+            line = report.output.next;
             for kept in &mut report.output.kept {
                 kept.line.time_ms = kept.line.time_ms.saturating_add_signed(ahead.saturating_neg());
             }

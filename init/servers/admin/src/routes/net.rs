@@ -33,7 +33,8 @@ pub(crate) async fn show(_: Operator, State(app): State<Arc<App>>) -> Result<Jso
 
 /// Handles the request for the packet filter's state, and adds the newest dropped packets.
 pub(crate) async fn filter(_: Operator, State(app): State<Arc<App>>) -> Json<kodo_api::Filter> {
-    let (mut filter, drops) = ((*app.node.told().filter).clone(), lock(&app.node.drops).clone());
+    let mut filter = (*app.node.told().filter).clone();
+    let drops = lock(&app.node.drops).clone();
     // The drops are worth showing while a NIC resets, too.
     let ports =
         if drops.0.is_empty() { Vec::new() } else { blocking(ports).await.unwrap_or_default() };

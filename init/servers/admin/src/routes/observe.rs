@@ -76,7 +76,8 @@ async fn events(
     Parameters(selection): Parameters<Selection>,
 ) -> Json<api::Events> {
     app.catch_up().await;
-    let (journal, limit) = (lock(&app.journal), selection.limit.unwrap_or(usize::MAX));
+    let journal = lock(&app.journal);
+    let limit = selection.limit.unwrap_or(usize::MAX);
     let events = match selection.after {
         Some(after) => journal.own().part(|event| event.seq >= after).dated().take(limit).collect(),
         None => journal.newest(limit),
@@ -93,13 +94,12 @@ async fn output(
     let services = config.members.iter().filter(|(_, member)| member.kind == "service");
     let services: Vec<&str> = services.map(|(name, _)| name.as_str()).collect();
     if let Some(name) = selection.service.as_deref().filter(|name| !services.contains(name)) {
-        let (why, hint) = (
-            format!("the cluster file has no service {name:?}"),
-            format!("it has {}", services.join(", ")),
-        );
+        let why = format!("the cluster file has no service {name:?}");
+        let hint = format!("it has {}", services.join(", "));
         return Err(Failure::new(ErrorCode::NotFound, why, hint));
     }
-    let (output, service) = (lock(&app.node.output), selection.service.as_deref());
+    let output = lock(&app.node.output);
+    let service = selection.service.as_deref();
     let is_wanted = |kept: &&api::KeptLine| {
         selection.kept && service.is_none_or(|name| name == kept.line.service)
     };
@@ -133,7 +133,8 @@ fn failovers(app: &App) -> Vec<Failover> {
 }
 
 async fn overview(State(app): Shared, User(token): User) -> Answer<api::Overview> {
-    let (status, config) = (app.status().await?, app.config());
+    let status = app.status().await?;
+    let config = app.config();
     app.catch_up().await;
     let own = (config.node.clone(), reports::own(&app, &status));
     let others = config.others.nodes.iter().map(|(name, addresses)| (name.as_str(), addresses));
@@ -214,8 +215,10 @@ async fn simulate(
 
 async fn metrics(State(app): Shared, _: Operator) -> Result<impl IntoResponse, Failure> {
     app.catch_up().await;
-    let (status, machine) = (app.status().await?, net::blocking(load::machine).await.ok());
-    let (failovers, counts) = (failovers(&app), lock(&app.journal).failovers.clone());
+    let status = app.status().await?;
+    let machine = net::blocking(load::machine).await.ok();
+    let failovers = failovers(&app);
+    let counts = lock(&app.journal).failovers.clone();
     let disks = &lock(&app.node.disks).all;
     let text = metrics::text(&status, machine.as_ref(), disks, &counts, &failovers);
     Ok(([(header::CONTENT_TYPE, "text/plain; version=0.0.4; charset=utf-8")], text))

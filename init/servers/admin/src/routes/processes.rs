@@ -25,14 +25,20 @@ fn read(directory: &Path, now_ms: u64) -> Option<Process> {
             .ok()
             .map(|bytes| String::from_utf8_lossy(&bytes).into_owned())
     };
-    let (stat, pages, cgroup) = (text("stat")?, text("statm")?, text("cgroup")?);
+    let stat = text("stat")?;
+    let pages = text("statm")?;
+    let cgroup = text("cgroup")?;
     let (name, rest) = stat.split_once('(')?.1.rsplit_once(") ")?;
     let fields = Vec::from_iter(rest.split(' '));
     let field = |number: usize| fields.get(number - 3)?.parse::<u64>().ok();
-    let (flags, user_ticks, system_ticks, threads, started_at) =
-        (field(9)?, field(14)?, field(15)?, field(20)?, field(22)?);
+    let flags = field(9)?;
+    let user_ticks = field(14)?;
+    let system_ticks = field(15)?;
+    let threads = field(20)?;
+    let started_at = field(22)?;
     let mut pages = pages.split(' ').skip(1).map(str::parse::<u64>);
-    let (resident, shared) = (pages.next()?.ok()?, pages.next()?.ok()?);
+    let resident = pages.next()?.ok()?;
+    let shared = pages.next()?.ok()?;
     let state = match fields[0] {
         "R" => "running",
         "D" => "blocked",
@@ -89,7 +95,8 @@ mod tests {
                 .find(|process| process.pid == std::process::id())
                 .unwrap()
         };
-        let (before, memory) = (own(), std::hint::black_box(vec![1_u8; 64 << 20]));
+        let before = own();
+        let memory = std::hint::black_box(vec![1_u8; 64 << 20]);
         let after = own();
         assert!(after.memory >= before.memory + memory.len() as u64 / 2, "{before:?} {after:?}");
         assert!(

@@ -69,7 +69,8 @@ impl Reader {
         task: &impl Serialize,
         content_type: &'static str,
     ) -> Result<Response, Failure> {
-        let (began, mut is_busy) = (Instant::now(), false);
+        let began = Instant::now();
+        let mut is_busy = false;
         while let Ok(offered) =
             timeout_at(began + limits::STREAM_START, self.offer(process, task)).await
         {
@@ -104,7 +105,8 @@ impl Reader {
             }
             sleep(limits::STREAM_RETRY).await;
         }
-        let (name, job) = (process.name(), process.spec().job);
+        let name = process.name();
+        let job = process.spec().job;
         Err(match is_busy {
             true => Failure::new(
                 ErrorCode::Conflict,
@@ -122,7 +124,8 @@ impl Reader {
     /// Sends `task` to `process` over a new channel. Returns the process's first reply, which says
     /// whether it accepts, and the channel. Fails if the process is just exiting.
     async fn offer(&self, process: Process, task: &impl Serialize) -> io::Result<(Begin, Channel)> {
-        let ((near, far), mut buffer) = (kodo_sys::seqpacket::pair()?, vec![0; DATAGRAM]);
+        let (near, far) = kodo_sys::seqpacket::pair()?;
+        let mut buffer = vec![0; DATAGRAM];
         let channel = Channel::new(near.into())?;
         let task = kodo_processes::channel::encode(task, &mut buffer)?;
         match &self.attached {

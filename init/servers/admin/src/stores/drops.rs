@@ -68,7 +68,8 @@ impl Drops {
         DroppedPacket { chain, line, reason, link, head }: DroppedPacket,
     ) {
         let Some((protocol, source, destination)) = parse(&head) else { return };
-        let (port, protocol) = (String::new(), protocol_name(protocol));
+        let port = String::new();
+        let protocol = protocol_name(protocol);
         let mut new = FilterDrop {
             time_ms,
             packets: 1,

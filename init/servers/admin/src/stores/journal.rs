@@ -110,7 +110,8 @@ impl Journal {
     fn add_own(&mut self, lines: &[LogLine]) {
         let mut run = self.own().part(|_| false);
         for line in lines.iter().filter(|line| line.seq >= self.runs[0].next()) {
-            let (plain, fact) = (api::LogLine::from(line), &line.fact);
+            let plain = api::LogLine::from(line);
+            let fact = &line.fact;
             if fact.kind == EventKind::Failover {
                 *self.failovers.entry(fact.subject.to_string()).or_default() += 1;
             }
@@ -153,7 +154,8 @@ impl Journal {
     /// Replaces the time of another node's boot by a better measurement.
     pub(crate) fn measured(&mut self, node: &str, boot: &str, booted_ms: u64) {
         for run in self.runs[1..].iter_mut().filter(|run| run.node == node && run.boot == boot) {
-            (run.booted_ms, run.follows_clock) = (booted_ms, true);
+            run.booted_ms = booted_ms;
+            run.follows_clock = true;
         }
     }
 
@@ -292,8 +294,8 @@ mod tests {
 
     fn log(journal: &mut Journal, seconds: std::ops::Range<u64>) {
         for seq in seconds {
-            let (at, level) =
-                (std::time::Duration::from_secs(seq), kodo_engine::surface::Level::Info);
+            let at = std::time::Duration::from_secs(seq);
+            let level = kodo_engine::surface::Level::Info;
             let text = "x".repeat(200).as_str().try_into().unwrap();
             journal.add_own(&[LogLine {
                 seq,

@@ -46,7 +46,9 @@ fn numbers(line: &str) -> Vec<u64> {
 
 pub(crate) fn machine() -> io::Result<Machine> {
     let read = |name: &str| std::fs::read_to_string(format!("/proc/{name}"));
-    let (stat, memory, load) = (read("stat")?, read("meminfo")?, read("loadavg")?);
+    let stat = read("stat")?;
+    let memory = read("meminfo")?;
+    let load = read("loadavg")?;
     let bytes = |key: &str| {
         let line = memory.lines().find(|line| line.starts_with(key));
         line.and_then(|line| numbers(line).first().copied()).unwrap_or(0) * 1024
@@ -120,7 +122,8 @@ fn sample(old: &Machine, new: &Machine) -> Sample {
 
 /// Takes samples for ever. The first one comes early, so that a new node shows something.
 pub(crate) async fn record(app: Arc<App>) {
-    let (mut old, mut pause) = (Machine::default(), limits::SAMPLE / 6);
+    let mut old = Machine::default();
+    let mut pause = limits::SAMPLE / 6;
     while app.config().boot != 0 {
         sleep(std::mem::replace(&mut pause, limits::SAMPLE)).await;
         let Ok(new) = net::blocking(machine).await else { continue };

@@ -126,13 +126,15 @@ impl Outputs {
 
     /// The newest records of the kernel's log (`Documentation/ABI/testing/dev-kmsg`).
     pub(crate) fn kernel(&mut self, after: u64) -> Option<Output> {
-        let (file, booted) = (self.kernel.as_mut()?, now_ms().saturating_sub(uptime_ms()));
+        let file = self.kernel.as_mut()?;
+        let booted = now_ms().saturating_sub(uptime_ms());
         file.rewind().ok()?;
         let line = |record: &[u8]| {
             let record = String::from_utf8_lossy(record);
             let (head, text) = record.lines().next()?.split_once(';')?;
             let mut numbers = head.split(',').skip(1).map(str::parse::<u64>);
-            let (seq, micros) = (numbers.next()?.ok()?, numbers.next()?.ok()?);
+            let seq = numbers.next()?.ok()?;
+            let micros = numbers.next()?.ok()?;
             Some(OutputLine {
                 seq,
                 time_ms: booted + micros / 1000,
@@ -140,7 +142,8 @@ impl Outputs {
                 text: text.into(),
             })
         };
-        let (mut lines, mut record) = (Vec::new(), [0; 8192]);
+        let mut lines = Vec::new();
+        let mut record = [0; 8192];
         loop {
             match file.read(&mut record) {
                 Ok(length @ 1..) => lines.extend(line(&record[..length])),
@@ -165,7 +168,8 @@ mod tests {
 
     #[test]
     fn error_outlasts_its_node_and_a_flood_of_another_service() {
-        let (mut active, mut standby) = (Outputs::new(None), Outputs::new(None));
+        let mut active = Outputs::new(None);
+        let mut standby = Outputs::new(None);
         active.add("wiki", "PHP Parse error");
         let mut known = (0, 0);
         for _ in 0..20 {

@@ -134,7 +134,8 @@ impl<'a> Request<'a> {
     /// Encodes the reply to this request (RFC 2131, table 3).
     pub(super) fn reply(&self, reply: &Reply<'_>) -> Vec<u8> {
         let mut bytes = self.header.to_vec();
-        (bytes[0], bytes[HOPS]) = (BOOTREPLY, 0);
+        bytes[0] = BOOTREPLY;
+        bytes[HOPS] = 0;
         bytes[SECS..FLAGS].fill(0);
         bytes[YIADDR..GIADDR].fill(0);
         bytes[SNAME..].fill(0);

@@ -256,8 +256,8 @@ fn nodes_keep_their_addresses_and_other_leases_expire() {
 
 #[test]
 fn ipxe_gets_a_url_only_if_it_can_use_it() {
-    let (full, without_http): (&[u8], &[u8]) =
-        (&[0x13, 1, 1, 0x18, 1, 1], &[0xb1, 2, 0x13, 1, 0x18, 9]);
+    let full: &[u8] = &[0x13, 1, 1, 0x18, 1, 1];
+    let without_http: &[u8] = &[0xb1, 2, 0x13, 1, 0x18, 9];
     for (files, architecture, features, expected) in [
         ("kodo.ipxe", 0, full, "http://192.168.0.5:80/kodo.ipxe"),
         ("kodo.ipxe", 0, without_http, "kodo.pxe"),

@@ -59,7 +59,8 @@ impl Controller {
             level: 1,
             timeout: Duration::from_secs(10),
         };
-        let (nonce, who) = (Vec::new(), Vec::new());
+        let nonce = Vec::new();
+        let who = Vec::new();
         let mut controller =
             Controller { suite, on: true, console: 0, nonce, who, keys: None, sent: 0, privilege };
         let thread = thread::spawn(move || {
@@ -80,7 +81,8 @@ impl Controller {
     }
 
     fn answer(&mut self, bytes: &[u8]) -> Option<Vec<u8>> {
-        let (suite, password) = (self.suite, PASSWORD.as_bytes());
+        let suite = self.suite;
+        let password = PASSWORD.as_bytes();
         let managed = MANAGED.to_le_bytes();
         let console = self.console.to_le_bytes();
         let to = |tag: u8, status: u8, parts: &[&[u8]]| {

@@ -362,7 +362,8 @@ fn what_cannot_be_served_is_said() {
 
 #[test]
 fn a_promotable_one_shows_its_role_and_takes_another() {
-    let (family, flags) = (AddressFamily::UNIX, SocketFlags::CLOEXEC);
+    let family = AddressFamily::UNIX;
+    let flags = SocketFlags::CLOEXEC;
     let (own, hooks) = socketpair(family, SocketType::SEQPACKET, flags, None).unwrap();
     let service = Service::start(None, Some(own));
     let shown = |role: &str| {

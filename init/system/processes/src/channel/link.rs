@@ -98,7 +98,8 @@ impl Link {
     /// Waits until a datagram arrives or the other end is closed. Returns false if `limit` passes
     /// first.
     pub fn is_readable_within(&self, limit: Option<std::time::Duration>) -> Result<bool> {
-        let (poller, mut ready) = (Poller::new()?, Ready::new());
+        let poller = Poller::new()?;
+        let mut ready = Ready::new();
         poller.add(self, 0, Interest::Read)?;
         poller.wait(&mut ready, limit)?;
         Ok(ready.iter().next().is_some())

@@ -272,7 +272,8 @@ impl Balancing {
         status.balancers = self.balancers;
         for server in status.balancers.iter_mut().flat_map(|balancer| &mut balancer.servers) {
             if let Some(why) = &self.failure {
-                (server.state, server.reason) = (kodo_api::ServerState::Unknown, why.clone());
+                server.state = kodo_api::ServerState::Unknown;
+                server.reason = why.clone();
             }
         }
     }

@@ -213,14 +213,16 @@ pub(super) fn program(hook: Hook, tables: Tables<'_>, peerings: bool) -> Vec<Ins
         drop_peerings(&mut code, tables, &TCP_IPV6, drop);
     }
     read(&mut code, in_ipv6, 16, ADDRESS, pass);
-    let (plain, discovery) = (code.label(), code.label());
+    let plain = code.label();
+    let discovery = code.label();
     find(&mut code, tables, discovery);
     go_if_alone(&mut code, plain);
     speak(&mut code, hook, &TCP_IPV6, plain, ends);
     code.place(plain);
     if hook == Hook::Egress {
         // Neighbour discovery for a VIP may have other addresses in its IPv6 header.
-        let (closed, target) = (code.label(), code.label());
+        let closed = code.label();
+        let target = code.label();
         drop_if_closed(&mut code, closed);
         code.place(discovery);
         go_unless_advertisement(&mut code, pass);
@@ -278,7 +280,8 @@ fn field(code: &mut Code, offset: i32, size: Size, short: Label) {
 /// Emits the same lookup as [`find`] for the IPv4 address on the stack. It tries the [`shortcut`]
 /// table first, and the hash table only if that cannot decide.
 fn find_ipv4(code: &mut Code, tables: Tables<'_>, stranger: Label) {
-    let [hashed, found] = [code.label(), code.label()];
+    let hashed = code.label();
+    let found = code.label();
     // The address's last byte is the key. The entry tells whether no VIP, one, or several end with it.
     code.load(R1, Size::Byte, R10, ADDRESS_IPV4 + 3);
     code.store(Size::Word, R10, SLOT, R1);
@@ -326,7 +329,9 @@ fn find(code: &mut Code, tables: Tables<'_>, stranger: Label) {
 fn raise_bfd_port(code: &mut Code, header: &Tcp) {
     /// Two bytes change, and a checksum of 0 means none (`BPF_F_MARK_MANGLED_0`).
     const PORT_OF_UDP: i32 = 2 | 0x20;
-    let ([other, bfd], ports) = ([code.label(), code.label()], header.tuple + header.len - 4);
+    let other = code.label();
+    let bfd = code.label();
+    let ports = header.tuple + header.len - 4;
     // A forwarded frame has arrived on a NIC. The node's own frames have index 0 here.
     code.load(R1, Size::Word, R6, ARRIVAL);
     code.go_if(R1, When::NotEqual, 0, other);
@@ -372,7 +377,8 @@ fn raise_bfd_port(code: &mut Code, header: &Tcp) {
 /// Emits code that drops BGP and BFD once the deadline of their slot has passed. If only BFD were
 /// dropped, BGP would announce the routes again.
 fn drop_peerings(code: &mut Code, tables: Tables<'_>, header: &Tcp, drop: Label) {
-    let (other, ports) = (code.label(), header.tuple + header.len - 4);
+    let other = code.label();
+    let ports = header.tuple + header.len - 4;
     code.store_value(Size::Word, R10, SLOT, super::PEERINGS.into());
     find_slot(code, tables, other);
     code.load(R1, Size::Double, R9, UNTIL);

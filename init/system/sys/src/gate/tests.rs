@@ -59,7 +59,8 @@ fn other_vips_where_it_stands() {
 
 /// Frames that belong to a VIP: whether incoming, the frame, and its name.
 fn speaks() -> Vec<(bool, Vec<u8>, &'static str)> {
-    let (inward, outward) = (true, false);
+    let inward = true;
+    let outward = false;
     vec![
         (inward, ipv4(CLIENT4, VIP4, 6, &[0; 20]), "TCP to the VIP"),
         (inward, ipv4(CLIENT4, VIP4, 1, &[8; 8]), "ping of the VIP"),
@@ -145,8 +146,8 @@ fn a_vip_that_is_only_announced_resolves_and_passes_nothing_else() {
             frames.filter(|(inward, frame, _)| gate.try_frame(*inward, frame, 1).unwrap().0);
         passed.map(|(_, _, what)| what).collect::<Vec<_>>()
     };
-    let (arp, ndp) =
-        (["I have the VIP", "an announcement", "the VIP asks"], ["the VIP lives here"; 2]);
+    let arp = ["I have the VIP", "an announcement", "the VIP asks"];
+    let ndp = ["the VIP lives here"; 2];
     assert_eq!(passing(clock::boottime() + Duration::from_secs(60)), [&arp[..], &ndp].concat());
     assert_eq!(passing(clock::boottime()), [""; 0]);
 }
@@ -361,7 +362,8 @@ fn on_a_wire_a_vip_changes_hands() {
         let fate = |from, port, flags| {
             let both = tcp(from, mac, port, flags).map(|segment| {
                 cable.send(&segment);
-                let (vips, onward) = (vips(), [&OTHER[..], &mac, &segment[12..]].concat());
+                let vips = vips();
+                let onward = [&OTHER[..], &mac, &segment[12..]].concat();
                 let answered = |frame: &[u8]| vips.iter().any(|vip| speaks_for(frame, *vip));
                 let seen = cable.all();
                 let answer =

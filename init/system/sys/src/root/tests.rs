@@ -252,7 +252,8 @@ fn a_directory_from_outside_is_shown_and_can_be_written_to() {
     if !kodo_tests_support::skip::require_root() {
         return;
     }
-    let (directory, volume) = (shell(), tempfile::tempdir().unwrap());
+    let directory = shell();
+    let volume = tempfile::tempdir().unwrap();
     let everybody = std::os::unix::fs::PermissionsExt::from_mode(0o1777);
     std::fs::set_permissions(volume.path(), everybody).unwrap();
     let shown = Some((volume.path().to_owned(), PathBuf::from("/data")));

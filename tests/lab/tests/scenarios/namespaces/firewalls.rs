@@ -114,7 +114,8 @@ fn every_difference_in_the_kernel_is_in_the_report() {
     }
     let seeds = std::env::var("KODO_SEEDS").unwrap_or_else(|_| "0..100".to_owned());
     let (first, end) = seeds.split_once("..").expect("FIRST..END");
-    let (bench, mut tally) = (Bench::new(&LANS), Tally::default());
+    let bench = Bench::new(&LANS);
+    let mut tally = Tally::default();
     (first.parse().expect("a known value")..end.parse().unwrap())
         .for_each(|seed| compare(&bench, seed, &mut tally));
     println!("{tally:?}");
@@ -165,8 +166,8 @@ fn compare(bench: &Bench, seed: u64, tally: &mut Tally) {
             .iter()
             .filter(|note| note.to_string().starts_with(&format!("rules:{}: ", rule.line)))
         {
-            let (is_filter, is_grave) =
-                (!chain.name.ends_with("ROUTING"), note.heading().starts_with("What"));
+            let is_filter = !chain.name.ends_with("ROUTING");
+            let is_grave = note.heading().starts_with("What");
             let is_about_answers = note.to_string().contains("answers of allowed");
             assert!(
                 generator.has_unknown || !is_filter || !is_grave || is_about_answers,
@@ -193,12 +194,11 @@ fn compare(bench: &Bench, seed: u64, tally: &mut Tally) {
         &cluster.ruleset(&cluster.nodes[0]).expect("a filter").rules,
     );
     let probes = Vec::from_iter((0..PROBES).map(|_| probe(&mut generator.random)));
-    let (old, new) = (
-        bench.try_rules(command, &text, &probes),
-        bench.try_rules("nft -f -", &converted, &probes),
-    );
+    let old = bench.try_rules(command, &text, &probes);
+    let new = bench.try_rules("nft -f -", &converted, &probes);
     for (number, probe) in probes.iter().enumerate() {
-        let (old, new) = (old.get(&number), new.get(&number));
+        let old = old.get(&number);
+        let new = new.get(&number);
         match old {
             _ if old != new => {
                 assert!(

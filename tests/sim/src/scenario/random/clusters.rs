@@ -26,7 +26,8 @@ fn size(draft: &mut Draft) {
     };
     let policy = draft.rng.pick(policies);
     draft.cluster(nodes, policy);
-    let (file, rng) = (&mut draft.plan.cluster, &mut draft.rng);
+    let file = &mut draft.plan.cluster;
+    let rng = &mut draft.rng;
     file.voters = usize::from(nodes > 2 && policy != Accept && rng.chance(600));
     if nodes > 3 && rng.chance(300) {
         file.voters = nodes - 2;
@@ -36,7 +37,8 @@ fn size(draft: &mut Draft) {
 }
 
 fn times(draft: &mut Draft) {
-    let (file, rng) = (&mut draft.plan.cluster, &mut draft.rng);
+    let file = &mut draft.plan.cluster;
+    let rng = &mut draft.rng;
     let (profile, deadtime) = match rng.below(20) {
         0 => ("fast", ms(200)),
         1..3 => ("lab", secs(2)),
@@ -59,8 +61,10 @@ fn times(draft: &mut Draft) {
 }
 
 fn groups(draft: &mut Draft) {
-    let (file, rng) = (&mut draft.plan.cluster, &mut draft.rng);
-    let (runners, count) = (file.runners(), rng.pick(&[1, 1, 1, 2, 2, 3]));
+    let file = &mut draft.plan.cluster;
+    let rng = &mut draft.rng;
+    let runners = file.runners();
+    let count = rng.pick(&[1, 1, 1, 2, 2, 3]);
     let first = rng.index(runners);
     // Each group prefers another node, then the others in turn.
     let group = |number| GroupPlan {
@@ -83,7 +87,8 @@ fn groups(draft: &mut Draft) {
 }
 
 fn features(draft: &mut Draft) {
-    let (file, rng) = (&mut draft.plan.cluster, &mut draft.rng);
+    let file = &mut draft.plan.cluster;
+    let rng = &mut draft.rng;
     let runners = u8::try_from(file.runners()).unwrap_or(0);
     file.disks = rng.chance(300);
     file.udp = rng.chance(150);
@@ -92,8 +97,10 @@ fn features(draft: &mut Draft) {
     file.agents = if rng.chance(250) { runners } else { 0 };
     file.quarantine = rng.chance(50).then_some((2, secs(60)));
     if file.policy.excludes() && runners == 2 && rng.chance(450) {
-        (file.groups[0].promotable, file.servers) = (false, None);
-        (file.disks, file.witness_state) = (rng.chance(700), rng.chance(700));
+        file.groups[0].promotable = false;
+        file.servers = None;
+        file.disks = rng.chance(700);
+        file.witness_state = rng.chance(700);
         data::with_volume(draft);
     } else if file.policy.excludes() && !file.balancer && rng.chance(100) {
         file.router =

@@ -231,7 +231,8 @@ fn has_carrier(wire: Wire) -> bool {
 }
 
 fn cable(draft: &mut Draft) -> Fault {
-    let (wire, rng) = (wire(draft), &mut draft.rng);
+    let wire = wire(draft);
+    let rng = &mut draft.rng;
     match rng.below(8) {
         0 => Fault::EatHeartbeats,
         1..4 if has_carrier(wire) => Fault::Cut(wire),
@@ -240,7 +241,8 @@ fn cable(draft: &mut Draft) -> Fault {
 }
 
 fn unsteady_cable(draft: &mut Draft) -> Fault {
-    let (wire, rng) = (wire(draft), &mut draft.rng);
+    let wire = wire(draft);
+    let rng = &mut draft.rng;
     match has_carrier(wire) && rng.chance(400) {
         true => Fault::Flap(wire, rng.time(ms(40), ms(1500))),
         false => Fault::Rough(wire, rough(rng, 700)),
@@ -248,7 +250,8 @@ fn unsteady_cable(draft: &mut Draft) -> Fault {
 }
 
 fn standstill(draft: &mut Draft) -> Fault {
-    let (who, late) = (node(draft), draft.rng.time(ms(1), ms(12)));
+    let who = node(draft);
+    let late = draft.rng.time(ms(1), ms(12));
     draft.rng.pick(&[Fault::Pause(who), Fault::Stuck(who), Fault::Sluggish(who, late)])
 }
 
@@ -268,7 +271,8 @@ fn net_helper(draft: &mut Draft) -> Fault {
 
 /// Frames that no node has sent.
 fn foreign(draft: &mut Draft) -> Fault {
-    let (to, every) = (node(draft), draft.rng.time(ms(4), ms(200)));
+    let to = node(draft);
+    let every = draft.rng.time(ms(4), ms(200));
     let what = draft.rng.pick(&[Tape::Peers, Tape::EarlierLife, Tape::Own]);
     draft.rng.pick(&[
         Fault::Noise { to, every },

@@ -49,9 +49,11 @@ pub(super) fn read(statement: &Statement, table: &str, sets: &Sets) -> Vec<Rule>
     };
     let mut reader = Reader { rest: &statement.items, table, sets, rules: vec![rule], clamp: None };
     while !reader.rest.is_empty() {
-        let (before, rules) = (reader.rest, reader.rules.clone());
+        let before = reader.rest;
+        let rules = reader.rules.clone();
         if reader.read_clause().is_none() {
-            (reader.rest, reader.rules) = (before, rules);
+            reader.rest = before;
+            reader.rules = rules;
             reader.skip_unknown();
         }
     }

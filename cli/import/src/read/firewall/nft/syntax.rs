@@ -65,19 +65,22 @@ impl Reader<'_> {
     /// Reads statements up to the closing brace, or at depth 0 up to the end of the file. `None` if
     /// a brace or quote has no partner, or blocks are nested too deeply.
     fn read_block(&mut self, depth: usize) -> Option<Vec<Statement>> {
-        let (mut statements, mut items) = (Vec::new(), Vec::new());
-        let (mut span, mut line) = (0..0, 0);
+        let mut statements = Vec::new();
+        let mut items = Vec::new();
+        let mut span = 0..0;
+        let mut line = 0;
         loop {
             let next = self.chars.next();
             let (offset, c) = next.unwrap_or((0, '}'));
             if items.is_empty() {
-                (span.start, line) = (offset, self.line);
+                span.start = offset;
+                line = self.line;
             }
             let item = match c {
                 '\n' | ';' | '}' => {
                     if !items.is_empty() {
-                        let (place, text) =
-                            (Place::new(self.file.0, line), self.file.1[span.clone()].to_owned());
+                        let place = Place::new(self.file.0, line);
+                        let text = self.file.1[span.clone()].to_owned();
                         statements.push(Statement {
                             place,
                             text,

@@ -60,8 +60,9 @@ fn elements_of_items(items: &[&Item]) -> Vec<Element> {
 /// Parses one element: `KEY`, or `KEY : DATA` in a map. A key may be a concatenation, `A . B`. A
 /// comment or counter after the key is ignored.
 fn parse_element(items: &[&Item]) -> Element {
-    let (mut element, mut is_data, mut is_remark) =
-        (Element { keys: vec![String::new()], data: Vec::new() }, false, false);
+    let mut element = Element { keys: vec![String::new()], data: Vec::new() };
+    let mut is_data = false;
+    let mut is_remark = false;
     for item in items {
         // A colon needs no spaces, unless it could belong to an IPv6 address.
         let is_pair = !is_data && item.word().matches(':').count() == 1;

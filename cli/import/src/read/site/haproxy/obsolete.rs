@@ -16,7 +16,8 @@ pub(super) enum Rewrite {
 
 /// The words of a line as they are written. A backslash or quotes keep a word together.
 pub(super) fn raw_words(line: &str) -> Vec<&str> {
-    let (mut quote, mut is_escaped) = (None, false);
+    let mut quote = None;
+    let mut is_escaped = false;
     let ends_word = |c: char| {
         let is_plain = !std::mem::take(&mut is_escaped);
         match c {
@@ -76,7 +77,8 @@ fn http_check(method: &str, path: &str, version: &str) -> Option<Vec<String>> {
 /// them. That version ran rules by kind and later ones run them by line, so only then does a
 /// rewrite keep their meaning.
 fn is_in_old_order(lines: &[Vec<&str>], direction: &str) -> bool {
-    let (prefix, mut ranks) = (if direction == "http-request" { "req" } else { "rsp" }, Vec::new());
+    let prefix = if direction == "http-request" { "req" } else { "rsp" };
+    let mut ranks = Vec::new();
     for words in lines {
         ranks.extend(match words[..] {
             ["block", ..] if prefix == "req" => Some(0),

@@ -70,7 +70,8 @@ impl Engine {
         let heartbeat = self.beats.sequence();
         for n in 0..self.replicas.len() {
             let replica = &self.replicas[n];
-            let (lends_timed, offer) = (self.lends_timed(replica), self.offer(replica));
+            let lends_timed = self.lends_timed(replica);
+            let offer = self.offer(replica);
             // The right counts from the partner's heartbeat that this one echoes.
             let partner = replica.partner.and_then(|partner| self.incarnation(partner));
             let heard_at = partner.and_then(|peer| peer.heard_at.into_iter().flatten().max());
@@ -197,7 +198,8 @@ impl Engine {
     }
 
     fn hear_voter(&mut self, n: usize, release: Release, all: impl Iterator<Item = Statement>) {
-        let (volume, at) = (self.replicas[n].volume, self.schedule.now);
+        let volume = self.replicas[n].volume;
+        let at = self.schedule.now;
         if !release.keeps_records {
             return self.hear_arbiter(n, Heard { record: None, keeps_records: false, at });
         }

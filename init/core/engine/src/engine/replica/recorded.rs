@@ -270,7 +270,9 @@ impl Recorded {
 
     /// The partner runs an older release. It has no right, and does not respect this node's.
     pub(super) fn hear_older_partner(&mut self) {
-        (self.right, self.partners, self.lent) = (None, None, Lent::Nothing);
+        self.right = None;
+        self.partners = None;
+        self.lent = Lent::Nothing;
     }
 
     pub(super) fn forget_partners_report(&mut self) {
@@ -333,7 +335,8 @@ impl Recorded {
         let generation = right.map(|(right, _)| right);
         self.stored = if is_certain { generation } else { generation.or(self.stored) };
         if is_certain {
-            (self.confirmed, self.disk) = (Some(right), Disk::Known);
+            self.confirmed = Some(right);
+            self.disk = Disk::Known;
         }
     }
 
@@ -380,7 +383,8 @@ mod tests {
 
     #[test]
     fn unproven_replica_does_not_claim_with_its_partners_number() {
-        let (mut recorded, newer) = (rebooted(), Generation { number: 7, ..RIGHT });
+        let mut recorded = rebooted();
+        let newer = Generation { number: 7, ..RIGHT };
         recorded.hear_partner(Statement::Holds(Some(newer)), 1, None);
         assert_eq!(recorded.claimable(false), Some(RIGHT));
         assert_eq!(recorded.claimable(true), Some(newer));

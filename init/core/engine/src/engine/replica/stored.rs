@@ -53,7 +53,8 @@ impl Engine {
     pub(in crate::engine) fn restore_volumes(&mut self, registers: Option<&[Register]>) {
         let mut records = Table::default();
         for (replica, record) in self.replicas.iter_mut().zip(&mut records) {
-            let (mut right, mut data_id) = (None, None);
+            let mut right = None;
+            let mut data_id = None;
             for statement in Statement::about(replica.volume, registers.unwrap_or_default()) {
                 match statement {
                     Statement::Holds(stored) => right = stored,

@@ -192,7 +192,8 @@ impl Table {
             }
             value.map_or(default, Spanned::into_inner)
         };
-        let (rise, fall) = (count(self.rise, 1), count(self.fall, 2));
+        let rise = count(self.rise, 1);
+        let fall = count(self.fall, 2);
         Some(Check {
             kind,
             port: self

@@ -51,8 +51,10 @@ pub(super) fn routes(
     let group = &cluster.groups[group];
     let nodes = (0..cluster.nodes.len()).filter(|at| group.may_run(*at));
     for (node, server) in nodes.flat_map(|at| servers.iter().map(move |server| (at, server))) {
-        let (node, address) = (&cluster.nodes[node], server.get_ref().address);
-        let (name, port) = (&node.name, port_to(node, server.get_ref()));
+        let node = &cluster.nodes[node];
+        let address = server.get_ref().address;
+        let name = &node.name;
+        let port = port_to(node, server.get_ref());
         let near = port.is_some_and(|nic| nic.is_on_link(address));
         let has_gateway = || {
             let mut vips = group.members.iter().filter_map(|member| match member {

@@ -94,8 +94,8 @@ fn session(speaker: &Speaker, peer: &Peer) -> String {
         .as_ref()
         .map_or(String::new(), |password| format!("password \"{}\"; ", password.expose()));
     let distance = multihop.map_or("direct".to_owned(), |hops| format!("multihop {hops}"));
-    let ([bfd, ttl_security], hold_time) =
-        ([bfd, ttl_security].map(|on| if *on { "on" } else { "off" }), hold_time.as_secs());
+    let [bfd, ttl_security] = [bfd, ttl_security].map(|on| if *on { "on" } else { "off" });
+    let hold_time = hold_time.as_secs();
     format!(
         "protocol bgp {} {{ local {local} as {}; neighbor {address} as {asn}; {password}{distance}; bfd {bfd}; ttl security {ttl_security}; \
          hold time {hold_time}; startup hold time {hold_time}; {SESSION} {} {{ import none; export filter {{ {} }}; next hop self; }}; }}\n",

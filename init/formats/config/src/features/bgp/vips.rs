@@ -61,7 +61,8 @@ fn announcement_fault(cluster: &Cluster, group: &Group, vip: &Vip) -> Option<Fau
     let nodes = cluster.nodes.iter().enumerate().filter(|(at, _)| group.may_run(*at));
     nodes.flat_map(|node| vip.addresses.iter().map(move |address| (node, address))).find_map(
         |((at, node), cidr)| {
-            let (name, address) = (&node.name, cidr.address);
+            let name = &node.name;
+            let address = cidr.address;
             let (version, single) = if address.is_ipv4() { (4, 32) } else { (6, 128) };
             if cidr.prefix != single {
                 Some((

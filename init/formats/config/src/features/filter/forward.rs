@@ -25,7 +25,9 @@ fn networks(nic: &Nic) -> [Vec<Network>; 2] {
 impl Rules<'_> {
     /// Adds the rules of the forward chain, if the node forwards on any port.
     pub(super) fn add_forward_rules(&mut self) {
-        let (filter, node, own) = (self.filter, self.node, self.filter.lines.own);
+        let filter = self.filter;
+        let node = self.node;
+        let own = self.filter.lines.own;
         if !node.nics.iter().any(|nic| nic.forward) {
             return;
         }
@@ -120,7 +122,8 @@ impl Rules<'_> {
     /// Drops packets whose source belongs to another port.
     fn drop_forged_sources(&mut self) {
         for (lan, (link, nic)) in Cluster::ports(self.node, NicRole::Lan).enumerate() {
-            let ([near, routed], others) = (networks(nic), self.other_lans_networks(lan));
+            let [near, routed] = networks(nic);
+            let others = self.other_lans_networks(lan);
             let from = Traffic { from: near, ..Traffic::default() };
             let mut sources =
                 if from.from.is_empty() { Vec::new() } else { from.matches(self.node) };
@@ -188,7 +191,8 @@ impl Rules<'_> {
     /// Between a host and a router on one LAN the node sees only one direction, so most TCP packets
     /// look invalid.
     fn drop_invalid(&mut self) {
-        let (own, node) = (self.filter.lines.own, self.node);
+        let own = self.filter.lines.own;
+        let node = self.node;
         let routed = any_of([Condition::ChangesLink(links(node, NicRole::Lan).collect())]);
         let may_stay_on_lan = |nat: &&Nat| {
             !covers(&self.other_lans_networks(nat.lan), &nat.inside())

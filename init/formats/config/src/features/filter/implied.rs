@@ -37,7 +37,9 @@ pub(super) fn listeners(
     cluster: &Cluster,
     Filter { lines, admin_from, snmp_from, clients, .. }: &Filter,
 ) -> Vec<Listener> {
-    let (mut all, nodes, none) = (Vec::new(), addresses(&cluster.nodes), Traffic::default);
+    let mut all = Vec::new();
+    let nodes = addresses(&cluster.nodes);
+    let none = Traffic::default;
     let mut add = |line: &u32, name: String, mut traffic: Traffic| {
         traffic.from.extend(clients.of(&name));
         all.push(Listener { line: *line, name, traffic });

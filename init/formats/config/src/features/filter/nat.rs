@@ -87,7 +87,8 @@ pub(super) fn add(
         protocols: list(sink, raw.protocols),
         ..Traffic::default()
     };
-    let (except, to) = (networks(sink, raw.except), value(sink, raw.to));
+    let except = networks(sink, raw.except);
+    let to = value(sink, raw.to);
     let (group, addresses) =
         listener(sink, cluster, raw.vip, raw.address).filter(|_| !sink.failed())?;
     let others = Vec::from_iter(
@@ -141,8 +142,8 @@ fn mistake(
     cluster: &Cluster,
     filter: &Filter,
 ) -> Option<(String, &'static str)> {
-    let (has_ports, has_port) =
-        (!traffic.has_all_protocols(), to.is_some_and(|host| host.port.is_some()));
+    let has_ports = !traffic.has_all_protocols();
+    let has_port = to.is_some_and(|host| host.port.is_some());
     let inside = to.map_or(traffic.from.clone(), |target| vec![target.address.into()]);
     let lans = Cluster::ports(cluster.runners().next()?, NicRole::Lan).enumerate();
     let lans = lans.filter(|(at, (_, nic))| {

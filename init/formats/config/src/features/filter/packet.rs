@@ -159,7 +159,8 @@ impl Walk {
             };
             return Ok((Fate::Delivered, receiver));
         }
-        let (arrival, to) = (self.arrives_on - 1, self.packet.to);
+        let arrival = self.arrives_on - 1;
+        let to = self.packet.to;
         if !node.nics[arrival].forward {
             let port = Cluster::port_name(node, arrival);
             return Err(format!(
@@ -175,7 +176,8 @@ impl Walk {
         if self.is_tracked
             && let Action::Snat(address, _) = self.run_chain(&rules, Chain::SourceNat)?
         {
-            (source, self.is_translated) = (address, true);
+            source = address;
+            self.is_translated = true;
         }
         let host = if to.port() == 0 { to.ip().to_string() } else { to.to_string() };
         Ok((

@@ -83,7 +83,8 @@ impl<'a> Rules<'a> {
         for mut conditions in packets {
             conditions.retain(|condition| !condition.is_trivial());
             if !conditions.iter().any(Condition::is_impossible) {
-                let (chain, reason) = (self.chain, reason.to_owned());
+                let chain = self.chain;
+                let reason = reason.to_owned();
                 self.all.push(TypedRule {
                     chain,
                     line,
@@ -166,8 +167,10 @@ impl<'a> Rules<'a> {
 
     /// Adds the rules for packets that are addressed to the node itself.
     fn add_input_rules(&mut self) {
-        let (cluster, filter, node, own) =
-            (self.cluster, self.filter, self.node, self.filter.lines.own);
+        let cluster = self.cluster;
+        let filter = self.filter;
+        let node = self.node;
+        let own = self.filter.lines.own;
         // The kernel would reset a connection whose entry is late. FTP's are picked up after a failover.
         let has_ftp = |at| {
             cluster

@@ -44,8 +44,8 @@ pub fn counters(rules: &[Rule]) -> Vec<String> {
     let mut names = Vec::new();
     for Rule { chain, matches, action, .. } in rules {
         let content = (hook(*chain).0, matches, action);
-        let (occurrence, mut hasher) =
-            (occurrences.entry(content).or_default(), std::hash::DefaultHasher::new());
+        let occurrence = occurrences.entry(content).or_default();
+        let mut hasher = std::hash::DefaultHasher::new();
         *occurrence += 1;
         (content, *occurrence).hash(&mut hasher);
         names.push(format!("r{:016x}", hasher.finish()));
@@ -62,8 +62,9 @@ pub fn script(rules: &[Rule]) -> String {
 /// Like [`script`], but the counters start at the values in `counts`.
 #[must_use]
 pub fn script_with_counts(rules: &[Rule], counts: &Counts) -> String {
-    let (names, mut text, mut chains) =
-        (counters(rules), String::new(), BTreeMap::<Chain, String>::new());
+    let names = counters(rules);
+    let mut text = String::new();
+    let mut chains = BTreeMap::<Chain, String>::new();
     for name in names.iter().map(String::as_str).chain(DROPPED) {
         let [packets, bytes] = counts.get(name).copied().unwrap_or_default();
         let _ = writeln!(text, "counter {name} {{ packets {packets} bytes {bytes} }}");

@@ -50,7 +50,8 @@ impl Rules<'_> {
         .concat();
         taken.sort();
         let gaps = taken.windows(2).map(|pair| {
-            let (Ports(_, end), Ports(next, _)) = (pair[0], pair[1]);
+            let Ports(_, end) = pair[0];
+            let Ports(next, _) = pair[1];
             Ports(end.saturating_add(1).max(1024), next - 1)
         });
         gaps.filter(|&Ports(first, last)| first < last)
@@ -59,7 +60,9 @@ impl Rules<'_> {
 
     /// Adds the rules of the raw chains, which decide which packets skip connection tracking.
     pub(super) fn exempt_from_tracking(&mut self) {
-        let (cluster, filter, line) = (self.cluster, self.filter, self.filter.lines.own);
+        let cluster = self.cluster;
+        let filter = self.filter;
+        let line = self.filter.lines.own;
         let ftp = cluster
             .balancers
             .iter()
@@ -89,10 +92,8 @@ impl Rules<'_> {
         ] {
             self.chain = chain;
             for address in &tracked {
-                let (vip, [tcp, udp]) = (
-                    Condition::Address(own, vec![(*address).into()]),
-                    self.untracked_ports(*address),
-                );
+                let vip = Condition::Address(own, vec![(*address).into()]);
+                let [tcp, udp] = self.untracked_ports(*address);
                 let listeners =
                     [(IpProtocol::TCP, tcp), (IpProtocol::UDP, udp)].map(|(protocol, ports)| {
                         vec![vip.clone(), Condition::Port(protocol, own, ports)]

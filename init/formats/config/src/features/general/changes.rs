@@ -17,7 +17,8 @@ pub(crate) fn compare_identity(list: &mut List, both @ [old, new]: [&Cluster; 2]
 
 /// Compares the settings of `[cluster]` other than the name, the keys and the split-brain policy.
 pub(crate) fn compare_settings(list: &mut List, both: [&Cluster; 2]) {
-    let (live, images) = (Takes::Nothing, Takes::Images);
+    let live = Takes::Nothing;
+    let images = Takes::Images;
     let [was, becomes] = both.map(|file| {
         let Quarantine { exits, window } = file.quarantine?;
         Some(format!("{exits} node failures, each within {}", Show(window)))

@@ -37,7 +37,8 @@ impl<'c> InFile<'c> {
     /// The names of its members, without the VIPs that the other file lacks altogether. Those come
     /// and go while the group runs.
     fn shared_members(&self, other: &Self) -> impl Iterator<Item = &'c str> {
-        let (file, other) = (self.file, other.file);
+        let file = self.file;
+        let other = other.file;
         let shared = move |member: &&Member| match member {
             Member::Vip(at) => other
                 .vips
@@ -92,7 +93,8 @@ impl Named for InFile<'_> {
             Failback::Delayed(delay) => format!("delayed by {}", Show(*delay)),
         };
         let promotes = promotes.map(|at| &self.file.groups[at].name);
-        let (live, restart) = (Takes::Nothing, Takes::Restart);
+        let live = Takes::Nothing;
+        let restart = Takes::Restart;
         let goes_on = old.is_some_and(|old| self.shared_members(old).eq(old.shared_members(self)));
         vec![
             ("members", if goes_on { live } else { restart }, self.summary()),

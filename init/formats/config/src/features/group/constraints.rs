@@ -94,7 +94,9 @@ pub(crate) fn read(
         let pair = pair(sink, (raw.group, raw.with), "colocation", nodes, groups);
         if let (Some(score), Some((group, with))) = (score, pair) {
             follows(sink, groups, &group, &score);
-            let (group, with, affinity) = (group.into_inner(), with.into_inner(), *score.get_ref());
+            let group = group.into_inner();
+            let with = with.into_inner();
+            let affinity = *score.get_ref();
             let pair = Colocation { group, with, affinity };
             read.colocations.push(Spanned::new(score.span(), pair));
         }
@@ -107,7 +109,8 @@ pub(crate) fn read(
         let pair = pair(sink, (raw.first, raw.then), "order", nodes, groups);
         if let (Some((first, then)), true) = (pair, known) {
             let place = first.span();
-            let (first, then) = (first.into_inner(), then.into_inner());
+            let first = first.into_inner();
+            let then = then.into_inner();
             let order = Order { first, then, must };
             read.orders.push(Spanned::new(place, order));
         }
@@ -127,7 +130,8 @@ pub(crate) fn named(
     groups: &Groups,
 ) -> Option<Spanned<usize>> {
     let name = take(sink, text)?;
-    let (place, name) = (name.span(), name.into_inner().0);
+    let place = name.span();
+    let name = name.into_inner().0;
     let found = groups.list.iter().position(|group| group.name == name);
     if found.is_none() && groups.complete {
         let known: Vec<&str> = groups.list.iter().map(|group| group.name.as_str()).collect();
@@ -153,7 +157,8 @@ fn pair(
 ) -> Option<(Spanned<usize>, Spanned<usize>)> {
     let one = named(sink, one, nodes, groups);
     let other = named(sink, other, nodes, groups);
-    let (one, other) = (one?, other?);
+    let one = one?;
+    let other = other?;
     if one.get_ref() == other.get_ref() {
         let name = &groups.list[*one.get_ref()].name;
         sink.error(&other, format!("this constraint relates `{name}` to itself"))

@@ -92,7 +92,8 @@ fn enter(
     worth: Worth,
     nodes: &Nodes,
 ) {
-    let (group, places) = (&mut groups.list[at], &mut groups.places[at]);
+    let group = &mut groups.list[at];
+    let places = &mut groups.places[at];
     let title = nodes.list[*node.get_ref()].title();
     if !group.prefer.contains(node.get_ref())
         && let Some(prefer) = &places.prefer

@@ -120,7 +120,8 @@ pub(crate) fn forgets(
     if timeout > longest {
         return;
     }
-    let (longest, timeout) = (Show(longest), Show(timeout));
+    let longest = Show(longest);
+    let timeout = Show(timeout);
     let item =
         sink.error(place, format!("failures expire after {timeout}, before they can add up"));
     if default {

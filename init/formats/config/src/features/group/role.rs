@@ -40,7 +40,8 @@ pub(crate) fn read(
             groups.complete = false;
             continue;
         };
-        let (place, of) = (clone.span(), *clone.get_ref());
+        let place = clone.span();
+        let of = *clone.get_ref();
         if let Some(first) = taken.insert(of, place.clone()) {
             let name = &groups.list[of].name;
             sink.error(place, format!("`{name}` is already promoted by another group"))
@@ -49,7 +50,8 @@ pub(crate) fn read(
                 .help("keep one of the two groups; it can have several VIPs");
         } else if let Some(service) = promotable(sink, groups, resources, group, &clone) {
             let member = Spanned::new(place, Member::Service(service));
-            let (list, places) = (&groups.list[group], &groups.places[group]);
+            let list = &groups.list[group];
+            let places = &groups.places[group];
             moves::forgets(
                 sink,
                 list.failure_timeout,
@@ -80,7 +82,9 @@ pub(crate) fn read(
 /// The rules that follow from `promotes`.
 pub(crate) fn rules(promotes: &Promotes) -> Vec<(Spanned<Colocation>, Spanned<Order>)> {
     let rules = promotes.iter().map(|(group, clone)| {
-        let (group, with, place) = (*group, *clone.get_ref(), clone.span());
+        let group = *group;
+        let with = *clone.get_ref();
+        let place = clone.span();
         let affinity = Affinity::Must;
         let colocation = Colocation { group, with, affinity };
         let order = Order { first: with, then: group, must: true };
@@ -98,7 +102,8 @@ fn promotable(
     clone: &Spanned<usize>,
 ) -> Option<usize> {
     let of = *clone.get_ref();
-    let (name, own) = (&groups.list[of].name, &groups.list[group].name);
+    let name = &groups.list[of].name;
+    let own = &groups.list[group].name;
     if of == group {
         sink.error(clone, format!("`{own}` cannot promote itself")).help(
             "write two groups: a clone of the service, and one that promotes it and has the VIP",

@@ -90,7 +90,8 @@ pub(crate) fn all(nodes: &Nodes, groups: &Groups, constraints: &Constraints) -> 
     }
     for (at, pair) in constraints.colocations.iter().enumerate() {
         let name = |group: usize| &groups.list[group].name;
-        let (one, other) = (name(pair.get_ref().group), name(pair.get_ref().with));
+        let one = name(pair.get_ref().group);
+        let other = name(pair.get_ref().with);
         let text = match pair.get_ref().affinity {
             Affinity::Must => format!("`{one}` must run with `{other}`"),
             Affinity::Never => format!("`{one}` never runs with `{other}`"),

@@ -55,6 +55,7 @@ pub(crate) fn path(sink: &mut Sink<'_>, nodes: &[Node], keepalive: Duration) -> 
         sink.error(first, "no other node has a `heartbeat_partition`")
             .help("write the same line in every node that is attached to the disk");
     }
-    let (kind, budget) = (PathKind::Disk, limits::FRAME);
+    let kind = PathKind::Disk;
+    let budget = limits::FRAME;
     Some(Path { name: "disk".to_owned(), kind, index: 0, ends, keepalive, budget, public: false })
 }

@@ -257,10 +257,8 @@ fn answer_challenges(out: &mut String, listener: &Proxy, proxies: &[&Proxy]) {
         line!(out, "  acl kodo.ordered req.hdr(host),field(1,:) -m str -i -- {}", names.join(" "));
     }
     // HAProxy 3.0 drops a word that ends with an unset variable.
-    let (answer, path) = (
-        format!("\"%[path,field(4,/)].${{{THUMBPRINT}-none}}\""),
-        "'^/[.]well-known/acme-challenge/[-_a-zA-Z0-9]+$'",
-    );
+    let answer = format!("\"%[path,field(4,/)].${{{THUMBPRINT}-none}}\"");
+    let path = "'^/[.]well-known/acme-challenge/[-_a-zA-Z0-9]+$'";
     line!(
         out,
         "  http-request return status 200 content-type text/plain lf-string {answer} if {{ path -m reg {path} }} kodo.ordered {{ env({THUMBPRINT}) -m found }}"
@@ -341,7 +339,9 @@ fn write_tcp_rules(out: &mut String, proxy: &Proxy) {
 
 /// Writes the rules by which an HTTP proxy limits requests, chooses a route and edits headers.
 fn write_http_rules(out: &mut String, proxy: &Proxy) {
-    let (name, port, timeout) = (&proxy.name, proxy.port, proxy.client_timeout.as_millis());
+    let name = &proxy.name;
+    let port = proxy.port;
+    let timeout = proxy.client_timeout.as_millis();
     line!(out, "  timeout http-request {timeout}ms");
     line!(out, "  http-request deny deny_status 400 if !{{ req.hdr_cnt(host) eq 1 }} !HTTP_1.0");
     if !proxy.methods.is_empty() {
@@ -489,11 +489,12 @@ fn write_backend(out: &mut String, proxy: &Proxy, n: u32, route: &ProxyRoute) {
             (true, None) => "ssl sni var(txn.host),field(1,:),lower verify none".to_owned(),
             (false, None) => "verify none".to_owned(),
         };
-        let (name, at) = (server_name(*address), socket(address.ip(), address.port()));
+        let name = server_name(*address);
+        let at = socket(address.ip(), address.port());
         let server = format!("  server {name} {at} weight {weight}{header}{switch}");
         if !emergency {
-            let (role, state) =
-                (if *backup { spare } else { "" }, drain_variable((*address).into()));
+            let role = if *backup { spare } else { "" };
+            let state = drain_variable((*address).into());
             line!(out, "{server}{check}{checked}{role} {tls} \"${{{state}-enabled}}\"");
         } else if check.is_empty() {
             line!(out, "{server} backup non-stick");
@@ -525,7 +526,8 @@ fn location(out: &mut String, proxy: &Proxy, servers: &[Backend]) {
     line!(out, "  http-response allow unless {{ res.hdr_cnt(location) gt 0 }}");
     line!(out, "  http-response {SET_NAME}");
     let mut rewrite = |from: String, condition: &str| {
-        let (from, scheme) = (word(&format!("^{from}([/?].*)?$")), proxy.scheme());
+        let from = word(&format!("^{from}([/?].*)?$"));
+        let scheme = proxy.scheme();
         let rule =
             format!("http-response replace-header Location {from} {scheme}://%[var(txn.host)]\\1");
         line!(out, "  {rule} if {{ var(txn.host) -m found }}{condition}");
@@ -533,7 +535,8 @@ fn location(out: &mut String, proxy: &Proxy, servers: &[Backend]) {
     let same_host = " { res.fhdr(location),word(2,/),field(1,:),lower,strcmp(txn.name) eq 0 }";
     rewrite("http://[^/:]+".to_owned(), same_host);
     for server in servers {
-        let (whole, port) = (server.address.to_string(), server.address.port());
+        let whole = server.address.to_string();
+        let port = server.address.port();
         let host = whole.rsplit_once(':').map_or("", |(host, _)| host);
         let optional = if matches!(port, 80 | 443) { "?" } else { "" };
         rewrite(format!("https?://\\Q{host}\\E(?::{port}){optional}"), "");

@@ -377,7 +377,8 @@ fn servers(
             None
         }
     };
-    let (weight, tls) = (raw.weight.map_or(1, Spanned::into_inner), raw.tls.unwrap_or(false));
+    let weight = raw.weight.map_or(1, Spanned::into_inner);
+    let tls = raw.tls.unwrap_or(false);
     Some(
         addresses
             .into_iter()

@@ -46,7 +46,8 @@ impl<'f> Expansion<'f> {
         routes: &mut Vec<route::Tables>,
     ) -> Option<()> {
         let Some(key) = table.keys.get("service") else { return Some(()) };
-        let (place, service) = (key.span(), key.get_ref().as_str().unwrap_or_default().to_owned());
+        let place = key.span();
+        let service = key.get_ref().as_str().unwrap_or_default().to_owned();
         if !table.keys.contains_key("vip") {
             let vip = self.vip_beside(sink, &place, &service)?;
             insert(&mut table.keys, &place, "vip", vip);

@@ -12,7 +12,8 @@ pub(crate) fn validate(sink: &mut Sink<'_>, general: &General, nodes: &Nodes) {
     let all =
         || nodes.list.iter().flat_map(|node| node.fences.iter().map(move |fence| (node, fence)));
     for (at, (node, fence)) in all().enumerate() {
-        let (place, one) = (fence.span(), fence.get_ref());
+        let place = fence.span();
+        let one = fence.get_ref();
         let same = |other: &Fence| {
             (other.address, other.port, &other.system) == (one.address, one.port, &one.system)
         };

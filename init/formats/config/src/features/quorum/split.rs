@@ -219,7 +219,8 @@ pub(crate) fn clocks(
     let Some((timing, watchdog)) = clocks else {
         return;
     };
-    let (lease, deadtime) = (timing.value.lease, timing.value.deadtime);
+    let lease = timing.value.lease;
+    let deadtime = timing.value.deadtime;
     let guarded = wait_bound(lease, guard(&timing.value, &watchdog.value));
     if witness.is_some() && deadtime > HOLD_OFF {
         sink.error(

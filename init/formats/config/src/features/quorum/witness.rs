@@ -53,7 +53,8 @@ pub(crate) fn read(
     keys: &[Key],
     load: Loader<'_>,
 ) -> WitnessChecked {
-    let (span, raw) = (table.span, table.value);
+    let span = table.span;
+    let raw = table.value;
     let address = take(sink, raw.address);
     let port = port(sink, raw.port, WITNESS_PORT, "write 5581, or omit `port`");
     let written = raw.key.as_ref().map(Text::span);

@@ -57,7 +57,9 @@ impl Named for Service {
             proxies_of: _,
             backup,
         } = self;
-        let (live, restart, images) = (Takes::Nothing, Takes::Restart, Takes::Images);
+        let live = Takes::Nothing;
+        let restart = Takes::Restart;
+        let images = Takes::Images;
         let old_root = old.and_then(|old| old.kind.root());
         let deploy = if self.is_deployable() { Takes::Deploy } else { restart };
         // The image has the old files under the service's name.
@@ -178,7 +180,8 @@ fn root(root: &Root, old: Option<&Root>) -> Vec<Row> {
         check_lacks_hook: _,
         layout: Layout { whole_packages, places, persistent, writable_size },
     } = root;
-    let (deploy, images) = (Takes::Deploy, Takes::Images);
+    let deploy = Takes::Deploy;
+    let images = Takes::Images;
     let origin = match origin.get_ref() {
         Origin::Program(path) => format!("the program {path}"),
         Origin::Debian(packages) => format!("Debian's {}", packages.join(", ")),

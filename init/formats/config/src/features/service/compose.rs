@@ -198,8 +198,8 @@ fn agent(
                 .help(format!("remove `{word}`; {told}"));
         }
     }
-    let (start, stop) =
-        ("its start action is responsible for that", "its stop action is responsible for that");
+    let start = "its start action is responsible for that";
+    let stop = "its stop action is responsible for that";
     for (word, why) in [
         ("stop_signal", stop),
         ("before_stop", stop),

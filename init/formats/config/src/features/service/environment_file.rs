@@ -51,7 +51,9 @@ fn has_doubled_dollars(value: &str) -> bool {
 
 fn parse(text: &str) -> Result<Variables, String> {
     let text = text.replace("\r\n", "\n").replace('\r', "\n");
-    let (mut variables, mut rest, mut bytes) = (Variables::new(), text.as_str(), 0);
+    let mut variables = Variables::new();
+    let mut rest = text.as_str();
+    let mut bytes = 0;
     loop {
         rest = rest
             .trim_start_matches(|c: char| c.is_whitespace() || c == '\u{feff}' || c == '\u{1a}');
@@ -126,7 +128,8 @@ fn expand<'t>(
     quote: Option<char>,
     known: &Variables,
 ) -> Result<(String, &'t str), &'static str> {
-    let (mut value, mut chars) = (String::new(), text.chars());
+    let mut value = String::new();
+    let mut chars = text.chars();
     while let Some(c) = chars.next() {
         match c {
             _ if Some(c) == quote => return Ok((value, chars.as_str())),

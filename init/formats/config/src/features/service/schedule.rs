@@ -66,7 +66,8 @@ impl Schedule {
     /// Whether the job is due in `minute`, which counts minutes since the Unix epoch.
     #[must_use]
     pub fn includes(&self, minute: u64) -> bool {
-        let (local, earlier) = (self.local(minute), minute.saturating_sub(SHIFT));
+        let local = self.local(minute);
+        let earlier = minute.saturating_sub(SHIFT);
         if !self.has_fixed_time || self.local(earlier) + (minute - earlier) == local {
             return self.matches(local);
         }
@@ -163,7 +164,8 @@ mod tests {
     #[test]
     fn fixed_time_runs_once_when_the_clock_changes_and_a_wildcard_follows_the_clock() {
         // Midnight in UTC of the days in 2027 on which Berlin's clocks change, at 01:00 in UTC.
-        let [spring, autumn] = [1_806_192_000, 1_824_940_800];
+        let spring = 1_806_192_000;
+        let autumn = 1_824_940_800;
         for (text, day, minutes) in [
             ("30 2 * * *", spring - 86_400, &[90][..]),
             ("30 2 * * *", spring, &[60]),

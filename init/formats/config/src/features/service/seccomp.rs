@@ -78,7 +78,8 @@ pub fn filters(
         let Seccomp::Profile(path) = &root.seccomp else {
             continue;
         };
-        let (place, path) = (path.span(), path.get_ref());
+        let place = path.span();
+        let path = path.get_ref();
         let profile = match text::read(&base.join(path)) {
             Ok(profile) => profile,
             Err(error) => {
@@ -310,7 +311,8 @@ impl Profile {
     /// The verdicts for all calls, each from its first number on, and the names that are no system
     /// call.
     fn verdicts(&self) -> (Vec<(u32, Verdict)>, BTreeSet<String>) {
-        let (name, number) = (self.default_errno.as_ref(), self.default_errno_ret);
+        let name = self.default_errno.as_ref();
+        let number = self.default_errno_ret;
         let otherwise = self.default_action.answer(name, number);
         let default = Verdict { rules: Vec::new(), otherwise };
         let mut unknown = BTreeSet::new();

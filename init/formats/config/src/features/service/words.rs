@@ -546,7 +546,8 @@ fn writable(sink: &mut Sink<'_>, texts: Option<Spanned<Vec<Text<Place>>>>) -> Ve
     let places = list(sink, texts, "writable", WRITABLE_MAX);
     let mut all: Vec<Spanned<String>> = Vec::new();
     for place in places {
-        let (span, path) = (place.span(), place.into_inner().0);
+        let span = place.span();
+        let path = place.into_inner().0;
         let within = |outer: &str| below(&path, outer);
         if path == "/" {
             sink.error(&span, "the whole root file system cannot be writable")

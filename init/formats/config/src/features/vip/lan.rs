@@ -88,7 +88,8 @@ fn require_one_network(
 ) -> Option<usize> {
     let (one, first) = ports(nodes, at).next()?;
     if let Some((other, nic)) = ports(nodes, at).find(|(_, nic)| !shares_network(first, nic)) {
-        let (one, other) = (one.title(), other.title());
+        let one = one.title();
+        let other = other.title();
         sink.error(lan, format!("ARP cannot move the VIP `{name}` between {one} and {other}"))
             .see(&first.span, "this port")
             .see(&nic.span, "and this one are in different networks")

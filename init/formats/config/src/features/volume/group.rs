@@ -42,7 +42,8 @@ pub(crate) fn in_group(
     let Some((at, volume)) = found.next() else {
         return;
     };
-    let (place, name) = (&members[at], &resources.volumes[volume].name);
+    let place = &members[at];
+    let name = &resources.volumes[volume].name;
     if let Some((second, _)) = found.next() {
         sink.error(&members[second], "a group can have only one volume")
             .see(place, "the first one")
@@ -96,7 +97,8 @@ pub(crate) fn in_group(
 
 /// Checks the volume against the root of a service that sees it.
 fn in_root(sink: &mut Sink<'_>, resources: &Resources, volume: usize, service: usize) {
-    let (mount, place) = (&resources.volumes[volume].mount, &resources.volume_mounts[volume]);
+    let mount = &resources.volumes[volume].mount;
+    let place = &resources.volume_mounts[volume];
     let title = resources.name(Member::Service(service));
     let Service { kind: ServiceKind::Root(root), files, name, .. } = &resources.services[service]
     else {
@@ -154,8 +156,8 @@ pub(crate) fn validate(
         let Some(position) = group.members.iter().find_map(|member| member.volume()) else {
             continue;
         };
-        let (volume, kind) =
-            (resources.name(Member::Volume(position)), &resources.volumes[position]);
+        let volume = resources.name(Member::Volume(position));
+        let kind = &resources.volumes[position];
         if kind.partition().is_some()
             && group.members.iter().any(|member| matches!(member, Member::Vip(_)))
         {

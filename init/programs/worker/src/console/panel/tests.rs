@@ -157,14 +157,16 @@ fn the_screen_tells_what_is_left_alone_and_what_waits() {
     status.nodes[0].quarantined = true;
     let mut itself = status.nodes[0].clone();
     itself.name = name("node1");
-    (itself.standby, itself.quarantined) = (true, false);
+    itself.standby = true;
+    itself.quarantined = false;
     itself.health = Health::Red;
     status.illness =
         heapless::String::try_from("acpitz has 97 C, its limit is 95 C (hot 95 C)").unwrap();
     status.nodes.insert(0, itself);
     let mut cache = status.groups[0].clone();
     cache.name = name("cache");
-    (cache.holder, cache.clones) = (None, Some(2));
+    cache.holder = None;
+    cache.clones = Some(2);
     cache.failures = 0;
     cache.runs_on = NodeSet::only(NodeId(1));
     cache.state = GroupState::Stopped;

@@ -31,7 +31,8 @@ fn set_sysctl(name: &str, value: impl std::fmt::Display) -> Result<()> {
 
 /// Loads the kernel modules that these balancers need, and sets their table sizes and sysctls.
 pub(super) fn load(balancers: &[Balancer]) -> Result<()> {
-    let (mut index, sizes) = (Index::of_this_kernel(), Sizes::of_this_machine());
+    let mut index = Index::of_this_kernel();
+    let sizes = Sizes::of_this_machine();
     index.set_parameters("ip_vs", format!("conn_tab_bits={}", sizes.ipvs_bits()));
     let ftp: Vec<String> = ftp_ports(balancers).iter().map(u16::to_string).collect();
     if !ftp.is_empty() {

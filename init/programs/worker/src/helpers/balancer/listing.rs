@@ -59,8 +59,9 @@ impl Listed {
         else {
             return None;
         };
-        let (client, vip, server) =
-            (socket(from, from_port)?, socket(to, to_port)?, socket(at, at_port)?);
+        let client = socket(from, from_port)?;
+        let vip = socket(to, to_port)?;
+        let server = socket(at, at_port)?;
         let protocol = match protocol {
             "TCP" => TCP,
             "UDP" => UDP,

@@ -46,7 +46,8 @@ pub(super) struct Peers {
 impl Peers {
     /// `request` is random, so that it differs from those of other nodes and earlier boots.
     pub(super) fn new(request: u64) -> Peers {
-        let (quiet_until, known) = (Duration::ZERO, BTreeMap::new());
+        let quiet_until = Duration::ZERO;
+        let known = BTreeMap::new();
         Peers { request, is_stale: true, quiet_until, behind: None, known }
     }
 
@@ -61,7 +62,8 @@ impl Peers {
     pub(super) fn renew_request(&mut self, now: Duration) -> bool {
         let is_due = self.is_stale && now >= self.quiet_until && self.is_answered(now);
         if is_due {
-            (self.request, self.is_stale) = (self.request.wrapping_add(1), false);
+            self.request = self.request.wrapping_add(1);
+            self.is_stale = false;
             self.quiet_until = now + PAUSE;
         }
         is_due
@@ -202,7 +204,8 @@ mod tests {
                 self.standby.is_stale |= flaps;
                 self.standby.renew_request(self.now);
                 let table = ConnectionTable { connections: 1000, complete: true };
-                let (node, answered) = ("active".to_owned(), vec![self.standby.request]);
+                let node = "active".to_owned();
+                let answered = vec![self.standby.request];
                 let report = Report { cluster: 0, node, request: 0, answered, table };
                 self.standby.receive(self.now, &self.setup, report);
                 let own = (&self.setup.node, 1000 - missing);

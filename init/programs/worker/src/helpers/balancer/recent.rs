@@ -44,7 +44,8 @@ impl Recent {
         // A hash of the client's port and of the last byte of an IPv4 client's address.
         let number = (usize::from(entry[PORTS]) << 8 | usize::from(entry[PORTS + 1]))
             + 251 * usize::from(entry[FIXED + 3]);
-        let (slot, is_closed) = (&mut self.slots[number % SLOTS], table::is_closed(entry));
+        let slot = &mut self.slots[number % SLOTS];
+        let is_closed = table::is_closed(entry);
         match slot.since {
             Some(_) if is_same_connection(&slot.bytes, entry) => slot.since = None,
             // Another connection has the slot, and moves to the table.
@@ -55,7 +56,8 @@ impl Recent {
             table.enter(now, entry);
         } else {
             slot.bytes[..length].copy_from_slice(entry);
-            (slot.since, self.is_empty) = (Some(now), false);
+            slot.since = Some(now);
+            self.is_empty = false;
         }
     }
 
@@ -78,12 +80,15 @@ mod tests {
 
     #[test]
     fn the_table_is_the_same_as_without_waiting() {
-        let (mut direct, mut delayed, mut recent) =
-            (Table::new(1, 1 << 20), Table::new(1, 1 << 20), Recent::new());
+        let mut direct = Table::new(1, 1 << 20);
+        let mut delayed = Table::new(1, 1 << 20);
+        let mut recent = Recent::new();
         for step in 0..50_000_u32 {
             // Few enough connections to meet again, and more than there are slots.
             let [a, b, c, d] = step.wrapping_mul(2_654_435_761).to_be_bytes();
-            let ([high, low], state) = ([a % 16, b], [1, 1, 4, 5, 6][usize::from(c % 5)]);
+            let high = a % 16;
+            let low = b;
+            let state = [1, 1, 4, 5, 6][usize::from(c % 5)];
             let head = [
                 0, 6, 0, 36, 0, 0, 0, 0, 0, state, high, low, 0, 80, 0, 80, 0, 0, 0, 0, 0, 0, 3, d,
             ];

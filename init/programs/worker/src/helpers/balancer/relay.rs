@@ -124,7 +124,8 @@ impl Relay {
         let own = multicast(LOOPBACK, OWN_PORT)?;
         poller.add(&own, KEY_PEERS, Interest::Read)?;
         ipvs.start_daemon(Daemon::Sender, "lo", OWN_PORT, id)?;
-        let (filler, scheduler) = (FILLER_SERVICE, "rr".to_owned());
+        let filler = FILLER_SERVICE;
+        let scheduler = "rr".to_owned();
         ipvs.set_service(filler, Some(&ipvs::Service { scheduler, persistence: 0 }))?;
         let itself = Destination { method: Method::Route, weight: 1, limit: 0 };
         ipvs.set_server(filler, (FILLER, OWN_PORT).into(), Some(itself))?;
@@ -158,7 +159,9 @@ impl Relay {
             let socket = multicast(link, port)?;
             poller.add(&socket, KEY_PEERS, Interest::Read).map(|()| socket)
         };
-        let (sync, reports, control) = (open(SYNC_PORT)?, open(REPORT_PORT)?, open(CONTROL_PORT)?);
+        let sync = open(SYNC_PORT)?;
+        let reports = open(REPORT_PORT)?;
+        let control = open(CONTROL_PORT)?;
         self.crossover = Some(Crossover { sync, reports, control });
         Ok(())
     }
@@ -208,7 +211,8 @@ impl Relay {
     /// records the connections of all nodes, and acknowledges the parts of a transfer. `request` is
     /// the number of this node's request for the table.
     pub(super) fn exchange(&mut self, now: Duration, request: u64) -> News {
-        let (mut news, second) = (News::default(), seconds(now));
+        let mut news = News::default();
+        let second = seconds(now);
         for _ in 0..BATCH {
             let Ok(length) = self.own.recv(&mut self.buffer) else { break };
             table::prolong(&mut self.buffer[..length], self.id);

@@ -24,7 +24,8 @@ impl Helper {
     /// admin process if anything has changed. Also uses the counts to notice a lagging or full
     /// table, and logs outages.
     pub(super) fn report(&mut self, now: Duration) -> Result<()> {
-        let (mut balancers, mut entries) = (Vec::new(), 0);
+        let mut balancers = Vec::new();
+        let mut entries = 0;
         for balancer in &self.setup.balancers {
             let loads = self.ipvs.servers(rules::key(balancer)).unwrap_or_default();
             entries += loads
@@ -138,8 +139,8 @@ impl Helper {
             Route::open(PATIENCE).and_then(|mut route| inventory::neighbours(&mut route));
         let mut found = Vec::new();
         for neighbour in neighbours.unwrap_or_default() {
-            let (server, mac) =
-                (neighbour.address, neighbour.mac.map(|bytes| Mac(bytes).to_string()));
+            let server = neighbour.address;
+            let mac = neighbour.mac.map(|bytes| Mac(bytes).to_string());
             let conflict = self
                 .situation
                 .conflicts

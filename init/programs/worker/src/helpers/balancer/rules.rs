@@ -48,7 +48,8 @@ pub(super) fn servers(
     marks: &[u32],
 ) -> Vec<(SocketAddr, Server)> {
     let entry = |endpoint: Endpoint, state, weight: u16, reason| {
-        let (address, weight) = (endpoint.to_string(), weight.into());
+        let address = endpoint.to_string();
+        let weight = weight.into();
         let server = Server { address, state, emergency: false, weight, connections: 0, reason };
         (kernel_address(endpoint), server)
     };
@@ -91,7 +92,8 @@ impl Rules {
     /// Reads the rules that an earlier helper has left in the kernel. Also returns the initial
     /// health, in which the servers found there count as healthy until they are checked.
     pub(super) fn adopt(ipvs: &mut Ipvs, balancers: &[Balancer]) -> Result<(Rules, Health)> {
-        let (mut rules, mut health) = (Rules::default(), Health::new());
+        let mut rules = Rules::default();
+        let mut health = Health::new();
         // These differ from all real settings, so the next update sets or removes each.
         let unknown = Service { scheduler: String::new(), persistence: 0 };
         let unset = Destination { method: Method::Route, weight: u32::MAX, limit: 0 };
@@ -126,15 +128,16 @@ impl Rules {
         for (position, balancer) in balancers.iter().enumerate() {
             let persistence =
                 balancer.sticky.map_or(0, |time| time.as_secs().try_into().unwrap_or(u32::MAX));
-            let (key, service) =
-                (key(balancer), Service { scheduler: balancer.schedule.clone(), persistence });
+            let key = key(balancer);
+            let service = Service { scheduler: balancer.schedule.clone(), persistence };
             if self.services.get(&key).is_none_or(|(known, _)| *known != service) {
                 ipvs.set_service(key, Some(&service))?;
             }
             let (known, present) =
                 self.services.entry(key).or_insert((service.clone(), Servers::new()));
             *known = service;
-            let (mut wanted, mut weights) = (Servers::new(), BTreeMap::new());
+            let mut wanted = Servers::new();
+            let mut weights = BTreeMap::new();
             for (address, server) in servers(balancer, health, drained) {
                 let weight = match server.state {
                     ServerState::Up => server.weight,
@@ -147,7 +150,8 @@ impl Rules {
             }
             // Every director must build the same table for `mh` (`ip_vs_mh.c`). That depends on the order in
             // which the servers were added, and on each one's last weight above 0.
-            let (is_hashed, mut is_behind_new) = (balancer.schedule == "mh", false);
+            let is_hashed = balancer.schedule == "mh";
+            let mut is_behind_new = false;
             // New servers come first, so that the service is never without one.
             for (address, settings) in &wanted {
                 let old = present.get(address).copied();

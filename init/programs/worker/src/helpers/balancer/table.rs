@@ -219,7 +219,8 @@ pub(super) fn tag(message: &[u8]) -> u16 {
 
 impl Table {
     pub(super) fn new(id: u8, limit: usize) -> Table {
-        let (services, servers) = (Numbered::new(), Numbered::new());
+        let services = Numbered::new();
+        let servers = Numbered::new();
         Table { entries: BTreeMap::new(), services, servers, limit, id, swept: Key::default() }
     }
 
@@ -229,10 +230,13 @@ impl Table {
     pub(super) fn enter(&mut self, now: u32, bytes: &[u8]) -> Option<()> {
         let half = |at: usize| u16::from_be_bytes([bytes[at], bytes[at + 1]]);
         let word = |at: usize| u32::from(half(at)) << 16 | u32::from(half(at + 2));
-        let (protocol, flags, state, timeout) =
-            (bytes[PROTOCOL], half(LOW_FLAGS) & FLAGS, bytes[STATE], word(TIMEOUT));
+        let protocol = bytes[PROTOCOL];
+        let flags = half(LOW_FLAGS) & FLAGS;
+        let state = bytes[STATE];
+        let timeout = word(TIMEOUT);
         let service = Service { address: address(bytes, 1)?, mark: word(MARK), protocol };
-        let (client, service) = (mapped(address(bytes, 0)?), self.services.intern(service)?);
+        let client = mapped(address(bytes, 0)?);
+        let service = self.services.intern(service)?;
         let key = Key { ports: word(PORTS), service, client };
         if is_closed(bytes) {
             self.entries.remove(&key);
@@ -248,8 +252,8 @@ impl Table {
     /// already. Returns `None` if there is no room for it.
     pub(super) fn adopt(&mut self, now: u32, connection: &Connection) -> Option<()> {
         let Connection { service, client, port, server, flags, state, timeout } = *connection;
-        let (ports, service) =
-            (u32::from(client.port()) << 16 | u32::from(port), self.services.intern(service)?);
+        let ports = u32::from(client.port()) << 16 | u32::from(port);
+        let service = self.services.intern(service)?;
         let server = [self.servers.intern(server.ip())?, server.port()];
         let entry = Entry { expires: now.saturating_add(timeout), timeout, server, flags, state };
         (self.entries.len() < self.limit).then(|| {
@@ -322,7 +326,8 @@ impl Table {
         selected: impl Fn(Service) -> bool,
         tag: u16,
     ) -> Option<Vec<u8>> {
-        let (mut message, mut count) = (vec![0; HEADER], 0);
+        let mut message = vec![0; HEADER];
+        let mut count = 0;
         for (key, entry) in self.entries.range((Excluded(*cursor), Unbounded)) {
             if message.len() + FIXED + 48 > usize::from(DATAGRAM) {
                 break;
@@ -418,7 +423,8 @@ mod tests {
 
     #[test]
     fn large_table_is_copied_whole_and_keeps_its_limit() {
-        let (mut table, mut copy) = (Table::new(ID, 50_000), Table::new(ID, 60_000));
+        let mut table = Table::new(ID, 50_000);
+        let mut copy = Table::new(ID, 60_000);
         (0..60_000).for_each(|client| table.read(0, &message(client, 0, 1)));
         all(&table, 0).iter().for_each(|message| copy.read(0, message));
         assert_eq!(copy.entries.len(), 50_000);
@@ -432,7 +438,8 @@ mod tests {
     fn pages_have_each_connection_once() {
         let mut table = Table::new(ID, 2000);
         (0..1200).for_each(|client| table.read(0, &message(client, 0, 1)));
-        let (mut all, mut cursor) = (Vec::new(), Some(Key::default()));
+        let mut all = Vec::new();
+        let mut cursor = Some(Key::default());
         while let Some((page, next)) = cursor.map(|cursor| table.page(100, cursor)) {
             all.extend(page);
             cursor = next;
@@ -447,7 +454,8 @@ mod tests {
 
     #[test]
     fn cut_and_foreign_messages_are_ignored() {
-        let (mut table, whole) = (Table::new(ID, 10), message(1, 0, 1));
+        let mut table = Table::new(ID, 10);
+        let whole = message(1, 0, 1);
         (0..whole.len()).for_each(|length| table.read(0, &whole[..length]));
         table.read(0, &[&[0, ID + 1], &whole[2..]].concat());
         assert!(table.entries.is_empty());

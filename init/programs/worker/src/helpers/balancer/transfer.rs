@@ -45,7 +45,8 @@ pub(super) struct Transfer {
 impl Transfer {
     pub(super) fn new(request: u64) -> Transfer {
         let [low, high, ..] = request.to_le_bytes();
-        let (begin, tag) = (Key::default(), u16::from_le_bytes([low, high]));
+        let begin = Key::default();
+        let tag = u16::from_le_bytes([low, high]);
         Transfer { request, begin, end: begin, tag, unanswered: Some(0), due: Duration::ZERO }
     }
 
@@ -63,7 +64,8 @@ impl Transfer {
             self.begin = self.end;
         }
         self.unanswered = self.unanswered.map(|tries| (tries + 1).min(TRIES));
-        (self.end, self.tag) = (self.begin, self.tag.wrapping_add(1).max(FIRST_TAG));
+        self.end = self.begin;
+        self.tag = self.tag.wrapping_add(1).max(FIRST_TAG);
         self.due = now + if never_answers { PACE } else { AGAIN };
         let write = || table.write(super::seconds(now), &mut self.end, &selected, self.tag);
         let part: Vec<Vec<u8>> = std::iter::from_fn(write).take(PART).collect();
@@ -96,8 +98,10 @@ mod tests {
             let head = [0, 1, 0, 44, 1, 1, 0, 0, 0, 17, 0, 36];
             table.read(0, &[&head[..], &[1; 20], &client.to_be_bytes(), &[2; 8]].concat());
         }
-        let (mut transfer, mut now) = (Transfer::new(9), Duration::ZERO);
-        let (mut arrived, mut count) = (std::collections::BTreeSet::new(), 0);
+        let mut transfer = Transfer::new(9);
+        let mut now = Duration::ZERO;
+        let mut arrived = std::collections::BTreeSet::new();
+        let mut count = 0;
         while let Some((part, _)) = transfer.next_part(now, &table, |_| true) {
             let mut whole = true;
             for datagram in part {

@@ -78,10 +78,8 @@ fn spawn() -> Result<Child> {
         processes: Some(8),
         filter: Some(filter(BIRD_FILTER)?),
     };
-    let (arguments, log) = (
-        ["bird", "-f", "-c", FILE, "-s", SOCKET].map(str::to_owned),
-        File::options().write(true).open("/dev/kmsg")?,
-    );
+    let arguments = ["bird", "-f", "-c", FILE, "-s", SOCKET].map(str::to_owned);
+    let log = File::options().write(true).open("/dev/kmsg")?;
     Spawn {
         program: Path::new("/usr/sbin/bird"),
         home: Home::Own(&root),
@@ -110,7 +108,8 @@ impl Bird {
                 .and_then(|()| fs::set_permissions(path, PermissionsExt::from_mode(mode)))?;
         }
         write_configuration(configuration)?;
-        let (process, until) = (Process(Some(spawn()?)), clock::boottime() + PATIENCE);
+        let process = Process(Some(spawn()?));
+        let until = clock::boottime() + PATIENCE;
         let control = loop {
             match UnixStream::connect(SOCKET) {
                 Ok(control) => break control,

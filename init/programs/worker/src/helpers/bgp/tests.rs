@@ -92,8 +92,8 @@ fn bird_as_the_router_gets_the_chosen_routes_with_each_kind_of_session() {
         ));
         let routes =
             [(INTERNAL.into(), Preference::Tenure(1)), (PUBLIC.into(), Preference::Leaving)];
-        let (own, began) =
-            (Daemon::start(&node, &configuration(&speaker, &routes)), Instant::now());
+        let own = Daemon::start(&node, &configuration(&speaker, &routes));
+        let began = Instant::now();
         let table = loop {
             let peerings =
                 text::peerings(&speaker, &own.ask("show protocols"), &own.ask("show bfd sessions"));

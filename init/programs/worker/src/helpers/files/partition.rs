@@ -15,7 +15,8 @@ impl Helper {
     /// Has the files of the update that was found on this device read.
     pub(super) fn load(&mut self, device: String, plan: &Arc<Plan>) {
         self.persistence.load(self.host.devices.join(&device), plan);
-        (self.partition, self.loading) = (Some(device), true);
+        self.partition = Some(device);
+        self.loading = true;
         self.disk_answered(0);
         if plan.services.iter().any(|service| {
             service.index.is_some()
@@ -78,10 +79,12 @@ impl Helper {
 
     pub(super) fn storage_failed(&mut self, why: String) {
         self.log(Class::WARN, format!("the update is not kept through a power loss: {why}"));
-        (self.applied.storage, self.applied.storage_error) = (Storage::Failed, why);
+        self.applied.storage = Storage::Failed;
+        self.applied.storage_error = why;
     }
 
     pub(super) fn set_storage(&mut self, storage: Storage) {
-        (self.applied.storage, self.applied.storage_error) = (storage, String::new());
+        self.applied.storage = storage;
+        self.applied.storage_error = String::new();
     }
 }

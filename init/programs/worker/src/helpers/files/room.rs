@@ -65,7 +65,8 @@ pub(super) fn require_memory(needed: u64, free: u64) -> Result<()> {
     if needed <= free {
         return Ok(());
     }
-    let (needed, free) = (needed.div_ceil(1 << 20), free >> 20);
+    let needed = needed.div_ceil(1 << 20);
+    let free = free >> 20;
     Err(Error::other(format!(
         "the new files need at least {needed} MB of memory, and {free} MB are free for files; add memory, or {BY_IMAGE}"
     )))

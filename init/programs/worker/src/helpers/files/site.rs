@@ -169,7 +169,8 @@ impl Site {
     }
 
     fn put(&mut self, root: &Beneath, path: &str, id: Id, store: &Store) -> Result<()> {
-        let (place, original) = (self.at.join(path), self.original(path));
+        let place = self.at.join(path);
+        let original = self.original(path);
         if !self.installed.contains_key(path) && !original.is_symlink() && !original.exists() {
             root.link_out(&place, &original)?;
         }
@@ -179,7 +180,8 @@ impl Site {
     }
 
     fn remove(&mut self, root: &Beneath, path: &str) -> Result<()> {
-        let (place, original) = (self.at.join(path), self.original(path));
+        let place = self.at.join(path);
+        let original = self.original(path);
         match original.is_symlink() || original.exists() {
             true => root.link(&place, &original)?,
             false => root.remove(&place)?,

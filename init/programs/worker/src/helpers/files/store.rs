@@ -76,7 +76,8 @@ impl Store {
 
     /// Appends to a file. Ignores bytes that it has already, and bytes after a gap.
     pub(super) fn put(&mut self, entry: &Entry, offset: u64, bytes: &[u8]) -> Result<()> {
-        let (id, path) = (entry.id, self.path(&entry.id).with_extension(PARTIAL));
+        let id = entry.id;
+        let path = self.path(&entry.id).with_extension(PARTIAL);
         let length = self.partial.get(&id).map_or(0, |(length, _)| *length);
         let known = length.checked_sub(offset).and_then(|known| usize::try_from(known).ok());
         let Some(new) = known.and_then(|known| bytes.get(known..)).filter(|_| !self.has(&id))

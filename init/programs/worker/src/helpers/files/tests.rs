@@ -82,7 +82,8 @@ fn plan(key: u8, site: &[Content]) -> Plan {
         spare_index: None,
         spare_listing: None,
     };
-    let (sealed, sealed_without_files) = (vec![key; 100], b"without files".to_vec());
+    let sealed = vec![key; 100];
+    let sealed_without_files = b"without files".to_vec();
     Plan {
         key: Key([key; 32]),
         began_at: key.into(),
@@ -238,7 +239,8 @@ impl Node {
                 [offset, offset + length].map(|number| usize::try_from(number).unwrap());
             Extent { id, offset, bytes: contents[&id][start..end].to_vec() }
         };
-        let (mut message, mut sent) = (Message::Ask, 0);
+        let mut message = Message::Ask;
+        let mut sent = 0;
         loop {
             let Message::Want(ranges) = self.ask(&plan, &message)? else { panic!("no answer") };
             if ranges.is_empty() {

@@ -14,7 +14,8 @@ const PATIENCE: Duration = Duration::from_secs(30);
 /// Whether the new rules translate a flow's destination or source differently from the old ones,
 /// and its entry does not match them. `both` is `[old, new]`.
 fn is_stale(flow: Tuple, entry: &Entry, both: [&Translations; 2]) -> bool {
-    let (client, server) = (flow.from.ip(), entry.reply.from);
+    let client = flow.from.ip();
+    let server = entry.reply.from;
     let [old_server, new_server] =
         both.map(|rules| rules.destination(flow.protocol, client, flow.to));
     let [old_sources, new_sources] = both.map(|rules| rules.sources(client, server.ip()));
@@ -28,7 +29,8 @@ fn is_stale(flow: Tuple, entry: &Entry, both: [&Translations; 2]) -> bool {
 pub(super) fn remove(old: &Translations, new: &Translations) -> Result<()> {
     // A node without a standby has no spacers yet. Adding fails only while the table is full.
     let _ = crate::conntrack::add_spacers();
-    let (mut table, mut result) = (Table::open(PATIENCE)?, Ok(()));
+    let mut table = Table::open(PATIENCE)?;
+    let mut result = Ok(());
     Table::open(PATIENCE)?.dump(0, |(flow, entry)| {
         if flow.protocol != TCP
             && entry.is_some_and(|entry| is_stale(flow, &entry, [old, new]))

@@ -75,7 +75,8 @@ impl Site {
 
     /// Asserts that a rule with this reason drops what `send` sends.
     fn drops(&self, tables: &str, reason: &str, send: impl FnOnce()) {
-        let (rules, began) = (self.load(tables).rules, std::time::Instant::now());
+        let rules = self.load(tables).rules;
+        let began = std::time::Instant::now();
         send();
         let names = script::counters(&rules);
         loop {
@@ -219,7 +220,8 @@ fn whole_address_and_other_protocols_are_translated() {
         "{FORWARD}[[filter.allow]]\nforward = true\nto = '10.1.0.22'\nudp = [5580]\n{SOURCE_NAT}{nat}"
     );
     let Some(site @ Site { inside, outside, .. }) = &Site::new(&tables) else { return };
-    let (far, host) = (socket(outside, "0.0.0.0:9"), socket(inside, "10.1.0.22:5580"));
+    let far = socket(outside, "0.0.0.0:9");
+    let host = socket(inside, "10.1.0.22:5580");
     assert_eq!(arrives(&socket(outside, "0.0.0.0:8"), "192.168.0.34:5580", &host), "192.168.0.2:8");
     assert_eq!(arrives(&host, "192.168.0.2:9", &far), "192.168.0.34:5580");
     assert_eq!(
@@ -238,7 +240,8 @@ fn changed_nat_ends_its_udp_flows_and_no_others() {
     let old = site
         .load(&format!("{FORWARD}{SOURCE_NAT}{}{}", forward(7, 21), forward(8, 21)))
         .translations;
-    let (client, server) = (socket(outside, "0.0.0.0:9"), socket(outside, "0.0.0.0:10"));
+    let client = socket(outside, "0.0.0.0:9");
+    let server = socket(outside, "0.0.0.0:10");
     let [first, second, moved] =
         ["10.1.0.21:7", "10.1.0.21:8", "10.1.0.22:7"].map(|address| socket(inside, address));
     arrives(&client, "192.168.0.33:7", &first);
@@ -310,14 +313,13 @@ fn answers_of_name_servers_reach_any_port_and_errors_of_real_servers_their_clien
 #[ignore = "needs root and nftables"]
 fn drops_are_sampled_and_their_counters_survive_other_rules() {
     let Some(site @ Site { node, outside, .. }) = &Site::new(FORWARD) else { return };
-    let (rules, group) = (
-        site.load(FORWARD).rules,
-        node.enter(|| nflog::Group::bind(script::LOG_GROUP, TICK)).unwrap(),
-    );
+    let rules = site.load(FORWARD).rules;
+    let group = node.enter(|| nflog::Group::bind(script::LOG_GROUP, TICK)).unwrap();
     let deciding = rules.iter().position(|rule| rule.reason == "all else").unwrap();
     let name = &script::counters(&rules)[deciding];
-    let (client, began, mut logged) =
-        (socket(outside, "0.0.0.0:9"), std::time::Instant::now(), Vec::new());
+    let client = socket(outside, "0.0.0.0:9");
+    let began = std::time::Instant::now();
+    let mut logged = Vec::new();
     while node.enter(read_counters).unwrap()[name][0] < 1000 || logged.is_empty() {
         assert!(began.elapsed() < SOON);
         client.send_to(&[0; 1000], "192.168.0.1:8008").unwrap();
@@ -330,8 +332,8 @@ fn drops_are_sampled_and_their_counters_survive_other_rules() {
     );
 
     let cluster = namespaces::gateway(&format!("{FORWARD}[[filter.allow]]\nudp = [8080]\n"));
-    let (before, new) =
-        (node.enter(read_counters).unwrap(), cluster.ruleset(&cluster.nodes[0]).unwrap().rules);
+    let before = node.enter(read_counters).unwrap();
+    let new = cluster.ruleset(&cluster.nodes[0]).unwrap().rules;
     node.nft(&script_with_counts(&new, &before));
     let after = node.enter(read_counters).unwrap();
     assert_eq!((after[name], after[script::DROPPED[0]]), (before[name], before[name]));

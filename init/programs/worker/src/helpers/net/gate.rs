@@ -89,6 +89,7 @@ impl Gates {
 
     /// Detaches the gate from all ports.
     pub(super) fn take_off(&mut self) {
-        (self.gate, self.attached) = (None, Vec::new());
+        self.gate = None;
+        self.attached = Vec::new();
     }
 }

@@ -32,7 +32,8 @@ pub(super) fn apply(nic: &str, settings: &LinkSettings) -> Vec<String> {
 /// limited, and counted in `tries`. Returns a fault message when it gives up.
 pub(super) fn restore_speed(nic: &str, settings: &LinkSettings, tries: &mut u8) -> Option<String> {
     const TRIES: u8 = 3;
-    let (wanted, actual) = (settings.speed?, ethtool::speed(nic).filter(|speed| *speed > 0)?);
+    let wanted = settings.speed?;
+    let actual = ethtool::speed(nic).filter(|speed| *speed > 0)?;
     if actual == wanted {
         *tries = 0;
     } else if *tries < TRIES

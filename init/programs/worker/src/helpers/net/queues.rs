@@ -190,9 +190,12 @@ fn write_if_changed(path: PathBuf, value: &str) -> Result<()> {
 /// Sets the interrupt affinities, RPS and threading of a NIC that is up, and returns the resulting
 /// state. `turn` is passed to [`plan`]. A driver may undo the settings when it resets the NIC.
 pub(super) fn steer(nic: &str, wire: &WireSetup, turn: usize) -> NetQueues {
-    let (online, queues, interrupts) = (processors::online(), receive_queues(nic), interrupts(nic));
-    let (mut spread, mut threads, reserved) =
-        (Processors::new(), false, Processors::from([RESERVED]));
+    let online = processors::online();
+    let queues = receive_queues(nic);
+    let interrupts = interrupts(nic);
+    let mut spread = Processors::new();
+    let mut threads = false;
+    let reserved = Processors::from([RESERVED]);
     if wire.ports.iter().any(|port| port.public || port.forward) {
         let steering = plan(&online, processors::near(nic).as_ref(), queues.len(), turn);
         let steering = steering.filter(|steering| {

@@ -231,7 +231,8 @@ fn a_new_lease_replaces_the_address_and_the_routes_of_the_old_one() {
         let wire = VethPair::new(&[]).unwrap();
         bench.set_up(wire.nic(), port(&[], &[]));
         for net in ["10.1.0", "10.2.0"] {
-            let (address, router) = (prefixed(&format!("{net}.7/24")), format!("{net}.1"));
+            let address = prefixed(&format!("{net}.7/24"));
+            let router = format!("{net}.1");
             let lease = Lease { address, router: router.parse().ok() };
             bench.helper.serve(ToNet::Lease(Port(0), Some(lease))).unwrap();
             assert_eq!(bench.routes(), [format!("0.0.0.0/0 {router} 100")]);

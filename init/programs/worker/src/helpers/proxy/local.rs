@@ -46,8 +46,8 @@ pub(super) enum Progress {
 /// this digest.
 fn has_loaded(port: u16, digest: &str) -> Result<bool> {
     let patience = Duration::from_secs(1);
-    let (mut stream, mut text) =
-        (TcpStream::connect_timeout(&(STATISTICS, port).into(), patience)?, String::new());
+    let mut stream = TcpStream::connect_timeout(&(STATISTICS, port).into(), patience)?;
+    let mut text = String::new();
     stream.set_read_timeout(Some(patience))?;
     stream.write_all(b"show info\n")?;
     stream.take(8192).read_to_string(&mut text)?;
@@ -96,8 +96,10 @@ impl Local {
             // Without a certificate, a worker that began with the image's file is up to date.
             let is_needed =
                 !new.variables.is_empty() || earlier.iter().any(|name| !name.starts_with(LIVE));
-            (self.digest, self.is_unconfirmed, self.attempts, self.retry_at) =
-                (digest, is_needed, 0, Duration::ZERO);
+            self.digest = digest;
+            self.is_unconfirmed = is_needed;
+            self.attempts = 0;
+            self.retry_at = Duration::ZERO;
         }
         self.written = Some(new);
         Ok(())

@@ -56,7 +56,8 @@ impl Master {
 
     /// Sends a command to the master over a new connection, and returns its answer.
     fn ask(&self, command: &str) -> Result<String> {
-        let (mut stream, mut answer) = (UnixStream::connect(&self.0)?, String::new());
+        let mut stream = UnixStream::connect(&self.0)?;
+        let mut answer = String::new();
         stream.set_read_timeout(Some(PATIENCE))?;
         stream.set_write_timeout(Some(PATIENCE))?;
         stream.write_all(format!("{command}\n").as_bytes())?;
@@ -75,8 +76,8 @@ impl Master {
     pub(super) fn chosen(&self, instance: &Instance) -> Result<BTreeMap<String, String>> {
         let mut chosen = BTreeMap::new();
         for (route, _) in instance.exclusive.iter().filter(|(_, stays)| **stays) {
-            let (table, servers) =
-                (self.ask(&format!("{NEWEST} show table {route}"))?, self.servers(NEWEST)?);
+            let table = self.ask(&format!("{NEWEST} show table {route}"))?;
+            let servers = self.servers(NEWEST)?;
             let id = table.split_whitespace().find_map(|word| word.strip_prefix("server_id="));
             let mut rows =
                 servers.rows().filter(|((backend, _), row)| *backend == route && !is_out(*row));
@@ -156,8 +157,10 @@ impl Master {
     /// workers. Returns whether an old worker or a backup server has connections, which HAProxy
     /// would not end by itself.
     fn disconnect(&self, instance: &Instance) -> Result<bool> {
-        let (newest, mut is_needed) = (self.servers(NEWEST)?, false);
-        let (mut former, mut served) = (BTreeSet::new(), BTreeSet::new());
+        let newest = self.servers(NEWEST)?;
+        let mut is_needed = false;
+        let mut former = BTreeSet::new();
+        let mut served = BTreeSet::new();
         let chosen = self.chosen(instance)?;
         let is_backup = |row: Row<'_>| row.get("bck") == "1";
         for (names @ (route, name), row) in newest.rows() {
@@ -197,8 +200,8 @@ impl Master {
                 .map(drop);
         }
         // An old worker refuses that command, because its proxies are stopped.
-        let (sessions, words) =
-            (self.ask(&format!("{worker} show sess"))?, format!(" be={route} srv={server} "));
+        let sessions = self.ask(&format!("{worker} show sess"))?;
+        let words = format!(" be={route} srv={server} ");
         for (id, _) in sessions
             .lines()
             .filter(|line| line.contains(&words))

@@ -46,8 +46,8 @@ impl Store {
             && now >= self.due_at
             && was_read == self.content.is_some()
         {
-            let (path, state) =
-                (Path::new("/dev").join(device), state.filter(|_| was_read).cloned());
+            let path = Path::new("/dev").join(device);
+            let state = state.filter(|_| was_read).cloned();
             self.due_at = now + DISK_TIMEOUT;
             self.job = Some(std::thread::spawn(move || {
                 let disk = Disk::open(&path)?;

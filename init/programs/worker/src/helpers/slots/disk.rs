@@ -51,7 +51,8 @@ impl BootDisk {
     /// Opens the slots and GRUB's settings, if one of the slots contains the running image.
     pub(super) fn open(devices: [&str; 3], image: &str) -> Result<Option<BootDisk>> {
         let [a, b, settings] = devices.map(|device| Disk::open(&Path::new("/dev").join(device)));
-        let (slots, block) = ([a?, b?], Block::open(settings?)?);
+        let slots = [a?, b?];
+        let block = Block::open(settings?)?;
         let name = |slot: &Disk| slot.read(0).map(|page| Some(Label::read(&page.0)?.image));
         let images = [name(&slots[0])?, name(&slots[1])?];
         let running = match images.each_ref().map(|name| name.as_deref() == Some(image)) {
@@ -148,15 +149,21 @@ impl BootDisk {
             let image = &incoming.label.image;
             return Err(format!("another update is uploading image {image} to this node").into());
         }
-        let (running, other) = (self.running, self.other());
-        self.block.change(|settings| (settings.good, settings.next) = (running, None))?;
-        (self.images[other], self.old_fallback) = (None, false);
+        let running = self.running;
+        let other = self.other();
+        self.block.change(|settings| {
+            settings.good = running;
+            settings.next = None;
+        })?;
+        self.images[other] = None;
+        self.old_fallback = false;
         Ok(self.slots[other].write(0, &Page::new())?)
     }
 
     /// Writes pages of the other slot, and reads them back.
     fn put(&self, at: u64, pages: &[Page]) -> Outcome {
-        let (slot, name) = (&self.slots[self.other()], NAMES[self.other()]);
+        let slot = &self.slots[self.other()];
+        let name = NAMES[self.other()];
         let first = u32::try_from(at / PAGE as u64).unwrap_or(u32::MAX);
         let wrong = |error: std::io::Error| format!("cannot write to {name}: {error}");
         slot.write_all(first, pages).map_err(wrong)?;
@@ -177,9 +184,12 @@ impl BootDisk {
         let label = incoming.end()?;
         self.put(0, &[first])?;
         let other = self.other();
-        (self.images[other], self.old_fallback) = (Some(label.image), !label.many_groups);
+        self.images[other] = Some(label.image);
+        self.old_fallback = !label.many_groups;
         Ok(self.block.change(|settings| {
-            (settings.next, settings.left, settings.failed) = (Some(other), TRIES, None);
+            settings.next = Some(other);
+            settings.left = TRIES;
+            settings.failed = None;
         })?)
     }
 
@@ -187,7 +197,10 @@ impl BootDisk {
     pub(super) fn clear(&mut self) -> Result<()> {
         match self.trial() {
             Trial::Running => Ok(()),
-            _ => self.block.change(|settings| (settings.next, settings.failed) = (None, None)),
+            _ => self.block.change(|settings| {
+                settings.next = None;
+                settings.failed = None;
+            }),
         }
     }
 
@@ -198,19 +211,24 @@ impl BootDisk {
         }
         let running = self.running;
         self.block.change(|settings| {
-            (settings.good, settings.next, settings.failed) = (running, None, None);
+            settings.good = running;
+            settings.next = None;
+            settings.failed = None;
         })
     }
 
     /// Makes GRUB boot the previous image. False if the other slot no longer has it.
     pub(super) fn roll_back(&mut self, reason: String) -> Result<bool> {
-        let (running, other) = (self.running, self.other());
+        let running = self.running;
+        let other = self.other();
         let (Some(image), Some(_)) = (self.images[running].clone(), &self.images[other]) else {
             return Ok(false);
         };
         // An image without tries left is a rollback for every release that may be in that slot.
         self.block.change(|settings| {
-            (settings.good, settings.next, settings.left) = (other, Some(running), 0);
+            settings.good = other;
+            settings.next = Some(running);
+            settings.left = 0;
             settings.failed = Some(Failed { image, reason });
         })?;
         Ok(true)

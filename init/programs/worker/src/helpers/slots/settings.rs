@@ -77,7 +77,8 @@ impl Settings {
 
     fn text(&self) -> String {
         let slot = |slot: usize| ["a", "b"][slot];
-        let (good, next) = (slot(self.good), self.next.map_or("", slot));
+        let good = slot(self.good);
+        let next = self.next.map_or("", slot);
         let mut text = format!("good={good}\nnext={next}\nleft={}\n", self.left);
         if let Some(Failed { image, reason }) = &self.failed {
             // The reason quotes a service. For GRUB a line ends a value, and a backslash escapes.

@@ -61,7 +61,8 @@ impl Files {
         let path = self.path("boot");
         let text = fs::read_to_string(&path).unwrap();
         let value = |name| kodo_sys::cmdline::value(text.lines(), name).unwrap();
-        let (next, left): (_, u8) = (value("next"), value("left").parse().unwrap());
+        let next = value("next");
+        let left: u8 = value("left").parse().unwrap();
         let mut slot = value("good");
         if !next.is_empty() && left > 0 {
             let counted = text.replace(&format!("left={left}\n"), &format!("left={}\n", left - 1));

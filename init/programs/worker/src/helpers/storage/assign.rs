@@ -53,7 +53,8 @@ impl Assignment {
             }) if is_boot_disk => Some(least.max(*bytes).next_multiple_of(ALIGNMENT)),
             _ => None,
         };
-        let (free, needed) = (range.end - range.start, wanted.unwrap_or(least).max(SMALLEST));
+        let free = range.end - range.start;
+        let needed = wanted.unwrap_or(least).max(SMALLEST);
         if free < needed {
             let why = format!(
                 "{} needs {}, and the disk has {} free",
@@ -102,7 +103,9 @@ impl Assignment {
 pub(super) fn retire(helper: &Helper, stake: &Stake, name: &str) -> Outcome {
     stake.give_up(helper)?;
     stake.known().iter().try_for_each(|known| known.show(&retired(name)))?;
-    let (drive, start, new) = (stake.drive.clone(), stake.partition.start, retired(name));
+    let drive = stake.drive.clone();
+    let start = stake.partition.start;
+    let new = retired(name);
     let rename = move || drive.open()?.edit(|table| table.rename(start, &new));
     let (done, renamed) = mpsc::channel();
     thread::spawn(move || done.send(rename().is_ok()));

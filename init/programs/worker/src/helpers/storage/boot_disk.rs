@@ -69,7 +69,8 @@ impl Keeper {
                         Ok(()) => helper.start_unasked(&Command::Disk(disk.serial.clone(), action)),
                     };
                     if let Err(refusal) = done {
-                        let (volume, why) = (&volume.name, refusal.why);
+                        let volume = &volume.name;
+                        let why = refusal.why;
                         let text = format!(
                             "volume {volume}: no partition is made on the boot disk: {why}"
                         );

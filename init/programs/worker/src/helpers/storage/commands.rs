@@ -163,7 +163,8 @@ impl Helper {
         drop(sealed);
         let answer = self.handle(request, operator).unwrap_or_else(Answer::Refused);
         let sealed = answer.seal(key, number, machine::random().map_err(failed)?);
-        let (memory, sealed) = (File::from(memory), sealed.or(Err("the answer is too large"))?);
+        let memory = File::from(memory);
+        let sealed = sealed.or(Err("the answer is too large"))?;
         memory.set_len(0).and_then(|()| memory.write_all_at(&sealed, 0)).map_err(failed)
     }
 

@@ -88,7 +88,8 @@ pub(super) fn examine(drive: &Drive, setup: &StorageSetup) -> Result<NodeDisk> {
 
 /// The content of a range, and the name of the image if it is a slot.
 fn classify(disk: &Disk, range: &Range<u64>) -> Result<(DiskContent, Option<String>)> {
-    let (size, page) = (range.end - range.start, PAGE as u64);
+    let size = range.end - range.start;
+    let page = PAGE as u64;
     let start = disk.read_bytes(range.start, size.min(START))?;
     let last = match size.checked_sub(page) {
         Some(offset) => disk.read_bytes(range.start + offset / page * page, page)?,

@@ -138,7 +138,8 @@ mod tests {
             ("virtual/block/drbd0", &[]),
         ];
         for (sequence, (path, files)) in disks.into_iter().enumerate() {
-            let (path, sequence) = (sys.path().join(path), sequence.to_string());
+            let path = sys.path().join(path);
+            let sequence = sequence.to_string();
             let common =
                 [("queue/logical_block_size", "512\n"), ("size", "8\n"), ("diskseq", &sequence)];
             for (name, content) in common.iter().chain(files) {

@@ -114,8 +114,10 @@ impl Helper {
             entry.drive.clone_from(&drive);
             let is_due = entry.smart_at.is_none_or(|at| now >= at + smart_age);
             if has_smartctl && drive.may_have_smart() && is_due && !entry.is_reading_smart {
-                (entry.smart_at, entry.is_reading_smart) = (Some(now), true);
-                let (own, drive) = (Arc::clone(self), drive.clone());
+                entry.smart_at = Some(now);
+                entry.is_reading_smart = true;
+                let own = Arc::clone(self);
+                let drive = drive.clone();
                 thread::spawn(move || own.read_smart(&drive));
             }
             if !std::mem::replace(&mut entry.is_reading, true) {
@@ -169,7 +171,10 @@ impl Helper {
             let _ = output.take(SMART_BYTES).read_to_end(&mut smart);
             let _ = child.wait();
         }
-        self.update(drive, |entry| (entry.smart, entry.is_reading_smart) = (smart, false));
+        self.update(drive, |entry| {
+            entry.smart = smart;
+            entry.is_reading_smart = false;
+        });
         self.publish();
     }
 

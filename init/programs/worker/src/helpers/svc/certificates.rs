@@ -29,7 +29,8 @@ pub(super) fn start(pid1: Link) -> Result<Sender<Changed>> {
 fn serve(mut pid1: Link, changes: &Receiver<Changed>) -> Result<()> {
     // A large site has many directories.
     let _ = kodo_sys::schedule::yield_to_others();
-    let (mut roots, mut wait) = (BTreeMap::new(), SETTLE);
+    let mut roots = BTreeMap::new();
+    let mut wait = SETTLE;
     loop {
         match changes.recv_timeout(wait) {
             Ok((id, root)) => {

@@ -123,7 +123,8 @@ impl Tree {
     /// Makes the cgroup of one of the node's own processes. Returns `None` if the table of
     /// processes sets no limits for it.
     pub(super) fn make_own(&self, process: Process) -> Option<Result<Cgroup>> {
-        let (spec, limits) = (process.spec(), process.spec().limits()?);
+        let spec = process.spec();
+        let limits = process.spec().limits()?;
         let listens = matches!(spec.share, Share::Restrained(_));
         let branch = if listens { self.listeners() } else { self.children() };
         let bounds = Bounds { memory: Some(limits.memory), pids: limits.threads, cpu: None };
@@ -167,7 +168,8 @@ impl Cgroup {
         // Half a service is worse than none, so the kernel kills all of it, and the supervisor
         // restarts it.
         limit(&path, "memory.oom.group", 1)?;
-        let (directory, events) = (File::open(&path)?, File::open(path.join("cgroup.events"))?);
+        let directory = File::open(&path)?;
+        let events = File::open(path.join("cgroup.events"))?;
         let cgroup = Cgroup { directory, events, path };
         cgroup.bound(bounds)?;
         Ok(cgroup)
@@ -245,7 +247,8 @@ mod tests {
         let tree = Tree::at(root.clone());
         let cgroup = tree.make("web", bounds).unwrap();
         assert_eq!(written(), ["100", "67108864", "150000 100000", "1"]);
-        (bounds.memory, bounds.cpu) = (None, None);
+        bounds.memory = None;
+        bounds.cpu = None;
         cgroup.bound(bounds).unwrap();
         assert_eq!(written(), ["100", "max", "max 100000", "1"]);
         fs::remove_dir_all(root).unwrap();

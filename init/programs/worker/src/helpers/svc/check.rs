@@ -97,8 +97,8 @@ impl Helper {
             last: VecDeque::new(),
         };
         let started = process::pipe(setup.identity.user).and_then(|(reader, writer)| {
-            let (variables, given) =
-                (["KODO_EVENT=START".to_owned()], descriptors(writer.as_fd(), None));
+            let variables = ["KODO_EVENT=START".to_owned()];
+            let given = descriptors(writer.as_fd(), None);
             let child = self.spawn_run(id, &setup, &setup.arguments, &variables, &given)?;
             checking.output = self.read_run(reader)?;
             Ok(child)

@@ -101,7 +101,8 @@ fn clients(selected: impl Fn(&Socket) -> bool) -> Result<Vec<Socket>> {
     let is_private = |address: IpAddr| {
         address.is_ipv4() && address.is_loopback() && address != Ipv4Addr::LOCALHOST
     };
-    let (mut ports, mut all) = (Vec::new(), Vec::new());
+    let mut ports = Vec::new();
+    let mut all = Vec::new();
     sockets::listeners(PATIENCE, |socket| {
         ports.extend(selected(&socket).then_some(socket.local.port()));
     })?;
@@ -215,7 +216,8 @@ pub(super) fn judge(
     let answers_udp = !grown(|sample| sample.used).is_zero()
         && u128::from(sent) * 1000 > u128::from(DATAGRAMS) * window.as_millis();
     let connections = after.held();
-    let (serving, full) = (Finding::Serving { connections }, Finding::Full { connections });
+    let serving = Finding::Serving { connections };
+    let full = Finding::Full { connections };
     match symptom {
         Symptom::Closed | Symptom::Unavailable if connections < CROWD => Finding::Stuck,
         Symptom::Closed if count.written > 0 => serving,
@@ -396,7 +398,8 @@ mod tests {
     fn crowd_of_workers_gets_longer_for_its_first_answer() {
         let server = Server::new();
         let finding = |worker, fruitless| {
-            let (threads, before) = (vec![worker; 25], server.sample(Doing::Runs));
+            let threads = vec![worker; 25];
+            let before = server.sample(Doing::Runs);
             let after = Sample { at: SECOND, used: SECOND, threads, ..server.sample(Doing::Runs) };
             judge(Symptom::Silent, &before, &after, fruitless * SECOND)
         };

@@ -74,7 +74,8 @@ impl Examiner {
     /// and the use of limits to the admin process every [`MEASURE`].
     fn serve(&mut self, tasks: &Receiver<Task>) -> Result<()> {
         let mut due = clock::boottime() + MEASURE;
-        let (mut is_loaded, mut admin) = (false, None);
+        let mut is_loaded = false;
+        let mut admin = None;
         loop {
             let first = match tasks.recv_timeout(due.saturating_sub(clock::boottime())) {
                 Err(RecvTimeoutError::Disconnected) => return Ok(()),

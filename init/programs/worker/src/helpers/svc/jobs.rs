@@ -240,7 +240,9 @@ impl Helper {
         };
         let Some(entry) = self.jobs.all.iter_mut().find(is_next) else { return Ok(()) };
         entry.state.is_due = false;
-        let (service, job, last_success) = (entry.service, entry.job.clone(), entry.last_success());
+        let service = entry.service;
+        let job = entry.job.clone();
+        let last_success = entry.last_success();
         if self.runs.has_job(service, &job.name) {
             let text = format!("job {} is skipped: its previous run has not ended", entry.title);
             return self.pid1.send(&FromSvc::Log(Class::WARN, text));

@@ -111,7 +111,8 @@ mod tests {
             log.take(Duration::ZERO, part);
             log.send(Duration::ZERO, "web", |_| false);
         }
-        let (mut whole, mut lost) = (0, 0);
+        let mut whole = 0;
+        let mut lost = 0;
         log.send(DELAY, "web", |requests| {
             whole += requests.text.lines().filter(|line| *line == "GET / 200").count() as u64;
             lost += requests.lost;

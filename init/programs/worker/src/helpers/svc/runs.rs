@@ -89,7 +89,8 @@ impl Runs {
         timeout: Duration,
     ) {
         let run = self.insert(service, owner);
-        (run.child, run.deadline) = (Some(child), clock::boottime() + timeout);
+        run.child = Some(child);
+        run.deadline = clock::boottime() + timeout;
     }
 
     fn insert(&mut self, service: ServiceId, owner: Owner) -> &mut Run {
@@ -115,7 +116,8 @@ impl Run {
         if let Some(child) = self.child.as_ref().filter(|_| self.stopped.is_none()) {
             // This fails only if the process is gone.
             let _ = process::signal(&child.pidfd, Send::Terminate);
-            (self.stopped, self.deadline) = (Some(why), clock::boottime() + GRACE);
+            self.stopped = Some(why);
+            self.deadline = clock::boottime() + GRACE;
         }
     }
 }
@@ -231,7 +233,9 @@ impl Helper {
     /// Starts an operator's command. Also returns the other ends of its three standard descriptors.
     fn start_command(&mut self, id: ServiceId, words: &[String]) -> Result<(Child, [OwnedFd; 3])> {
         let pipe = || process::blocking_pipe(self.service(id).setup.identity.user);
-        let (input, output, errors) = (pipe()?, pipe()?, pipe()?);
+        let input = pipe()?;
+        let output = pipe()?;
+        let errors = pipe()?;
         let child = self.spawn_run(
             id,
             &self.present_setup(id)?,
@@ -245,7 +249,8 @@ impl Helper {
     /// Handles a job's output, or an operator's message.
     pub(super) fn run_event(&mut self, number: u64) -> Result<()> {
         let Some(run) = self.runs.all.get_mut(&number) else { return Ok(()) };
-        let (id, name) = (run.service, &self.services[usize::from(run.service.0)].setup.name);
+        let id = run.service;
+        let name = &self.services[usize::from(run.service.0)].setup.name;
         let link = match &mut run.owner {
             Owner::Job(job, output) => {
                 return self.observers.relay((name, &format!("job {job}: ")), output, &self.poller);
@@ -278,7 +283,8 @@ impl Helper {
                 Ok((started, pipes)),
                 Some(Run { owner: Owner::Operator(link), child, command, pipes: kept, .. }),
             ) => {
-                (*child, *command) = (Some(started), words);
+                *child = Some(started);
+                *command = words;
                 for (descriptor, pipe) in (0..).zip(&pipes) {
                     link.offer(&RunEvent::Pipe(descriptor), Some(pipe.as_fd()));
                 }

@@ -182,7 +182,8 @@ impl Service {
 
     /// If it runs in a root of its own: its name, its main process and its writable directories.
     pub(super) fn writes(&self) -> Option<(&str, i32, &[String])> {
-        let (root, main) = (self.setup.root.as_ref()?, self.main.as_ref()?);
+        let root = self.setup.root.as_ref()?;
+        let main = self.main.as_ref()?;
         Some((&self.setup.name, main.pid, &root.writable))
     }
 
@@ -449,14 +450,17 @@ impl Service {
 
     /// The main process has ended. If a hook still runs, its request is answered when it ends.
     pub(super) fn main_ended(&mut self) {
-        (self.main, self.words, self.roles) = (None, None, None);
+        self.main = None;
+        self.words = None;
+        self.roles = None;
     }
 
     /// Returns a message for the log if the kernel has killed the service for lack of memory since
     /// the last call.
     pub(super) fn take_oom_message(&mut self) -> Option<String> {
         let event = |key| read_number(&self.cgroup.path, "memory.events", key).unwrap_or(0);
-        let (kills, limit_hits) = (event("oom_kill "), event("oom "));
+        let kills = event("oom_kill ");
+        let limit_hits = event("oom ");
         let [old_kills, old_limit_hits] =
             std::mem::replace(&mut self.memory_events, [kills, limit_hits]);
         let cause = match limit_hits > old_limit_hits {

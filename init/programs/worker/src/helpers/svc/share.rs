@@ -116,7 +116,9 @@ mod tests {
 
     #[test]
     fn limits_come_first_and_weights_divide_the_rest() {
-        let [service, proxy, elsewhere] = [demand(4, None), demand(1, None), demand(0, Some(500))];
+        let service = demand(4, None);
+        let proxy = demand(1, None);
+        let elsewhere = demand(0, Some(500));
         assert_eq!(megabytes(900, [service, service, proxy, elsewhere])[..3], [400, 400, 100]);
         assert_eq!(megabytes(900, [demand(4, Some(650)), service]), [650, 250]);
     }

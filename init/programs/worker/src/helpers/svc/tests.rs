@@ -165,7 +165,8 @@ impl Bench {
         self.has_said(&format!("said {spoken}"));
         // Output and messages arrive independently, so ask until the channel is closed.
         for token in (100..).step_by(2) {
-            let (probe, done) = (Token(token), Token(token + 1));
+            let probe = Token(token);
+            let done = Token(token + 1);
             self.send_request(&ToSvc::Probe(probe, WEB));
             self.send_request(&ToSvc::Act(done, Action::Terminate(WEB)));
             let heard = self.until(|heard| matches!(heard, FromSvc::Done(t, _) if *t == done));
@@ -455,7 +456,8 @@ fn a_hook_runs_as_the_service_and_its_end_is_the_answer() {
         bench.until(|heard| matches!(heard, FromSvc::LastOutput(_)));
         bench.send_request(&promote(3));
         // its output and its end arrive independently
-        let (mut words, mut ended) = (Vec::new(), false);
+        let mut words = Vec::new();
+        let mut ended = false;
         while words.is_empty() || !ended {
             match bench.hear() {
                 FromSvc::LastOutput(line) => words.extend(line),

@@ -141,7 +141,8 @@ pub(super) mod tests {
             image.disk.write(page, &Page::new()).unwrap();
         }
         add_metadata(&image, ALONE);
-        let (size, data_id) = (8 << 20, 0x44d8_6f2b);
+        let size = 8 << 20;
+        let data_id = 0x44d8_6f2b;
         let metadata =
             Metadata { alone: true, new: false, consistent: true, size, data_id, earlier_id: None };
         assert_eq!(found(), Content::Copy(metadata));

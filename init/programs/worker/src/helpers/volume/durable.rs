@@ -63,7 +63,8 @@ pub(super) fn attach(volume: &Volume, deadline: Duration) -> Outcome {
 pub(super) fn detach(volume: &Volume) -> Result<()> {
     volume.fault(Reason::VolumeUsage, None);
     // The kernel's list needs no access to the disk, and is right after a service has renamed a parent.
-    let (mounts, top) = (fs::read("/proc/self/mounts")?, place(&volume.name));
+    let mounts = fs::read("/proc/self/mounts")?;
+    let top = place(&volume.name);
     let mut inner = mount_points(&mounts).filter(|point| point.starts_with(&top) && *point != top);
     inner.try_for_each(|point| mount::unmount(&point))
 }
@@ -96,7 +97,9 @@ fn move_aside(volume: &Volume, top: &Path, obstacle: &Path) -> Result<()> {
     let aside = names.find(|name| top.join(name).symlink_metadata().is_err());
     let aside = aside.ok_or(ErrorKind::AlreadyExists)?;
     fs::rename(top.join(obstacle), top.join(&aside))?;
-    let (name, obstacle, aside) = (&volume.name, obstacle.display(), aside.display());
+    let name = &volume.name;
+    let obstacle = obstacle.display();
+    let aside = aside.display();
     volume.fault(Reason::VolumeUsage, Some(format!(
         "{obstacle} on {name} was a link or a file, and is now {aside}: `durable` needs a directory there. Move its data in with `kodo run`"
     )));

@@ -107,7 +107,8 @@ pub(super) fn ensure(device: &Path, kind: FileSystem, log: impl Fn(&str)) -> Out
     let failed = |error| format!("I/O error on {}: {error}", device.display());
     let disk = Disk::open(device).map_err(failed)?;
     let size = disk.size().map_err(failed)?;
-    let (mark, name) = (mark_offset(size), kind.name());
+    let mark = mark_offset(size);
+    let name = kind.name();
     if examine(&disk, size).map_err(failed)? == Found::Unformatted {
         log(&format!("creating an {name} file system: the volume has never had one"));
         disk.write_around(mark, &Page::of(UNFINISHED)).map_err(failed)?;

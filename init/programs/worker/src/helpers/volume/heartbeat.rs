@@ -28,7 +28,8 @@ const READS: u32 = 4;
 const AGAIN: Duration = Duration::from_secs(1);
 
 pub(super) fn run(setup: &HeartbeatSetup, node: &Node) {
-    let (patience, mut alerted) = (clock::boottime() + APPEARS, String::new());
+    let patience = clock::boottime() + APPEARS;
+    let mut alerted = String::new();
     let mut announced = false;
     loop {
         let Err(why) = open(&setup.partition).and_then(|disk| {
@@ -84,7 +85,8 @@ fn carry(disk: &Disk, setup: &HeartbeatSetup, node: &Node) -> Result<Infallible>
     theirs.set_nonblocking(true)?;
     node.say_with(&FromVolume::Line(setup.line), Some(theirs.as_fd()));
     line.set_read_timeout(Some(setup.keepalive / READS))?;
-    let (mut unsent, mut buffer) = (Vec::new(), vec![0; 16 * PAGE]);
+    let mut unsent = Vec::new();
+    let mut buffer = vec![0; 16 * PAGE];
     loop {
         match line.read(&mut buffer) {
             Err(error) if error.kind() == ErrorKind::WouldBlock => {}

@@ -150,7 +150,9 @@ impl Mirror {
         let interval = self.setup.compare.map_or(Duration::MAX, |days| days * DAY);
         let mut compare_at = clock::boottime().saturating_add(interval);
         let mut attachment = Attachment::new(self);
-        let (mut mounted, mut monitor, mut trim) = (false, Monitor::default(), Trim::new(kind));
+        let mut mounted = false;
+        let mut monitor = Monitor::default();
+        let mut trim = Trim::new(kind);
         loop {
             self.watch_comparison();
             if mounted {

@@ -77,7 +77,8 @@ impl Repair {
 
     pub(super) fn set_step(&self, step: Step) {
         let mut state = self.state();
-        (state.step, state.since) = (Some(step), clock::boottime());
+        state.step = Some(step);
+        state.since = clock::boottime();
     }
 
     /// Its end is reported only with the last lines.

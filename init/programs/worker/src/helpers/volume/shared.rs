@@ -37,9 +37,13 @@ struct Held {
 }
 
 pub(super) fn serve(volume: &Volume, setup: &SharedSetup, orders: &Receiver<Order>) {
-    let (kind, patience) = (setup.partition.file_system, clock::boottime() + APPEARS);
-    let (mut held, mut mounted, mut alerted) = (None::<Held>, false, None);
-    let (mut monitor, mut trim) = (Monitor::default(), Trim::new(kind));
+    let kind = setup.partition.file_system;
+    let patience = clock::boottime() + APPEARS;
+    let mut held = None::<Held>;
+    let mut mounted = false;
+    let mut alerted = None;
+    let mut monitor = Monitor::default();
+    let mut trim = Trim::new(kind);
     loop {
         if let Some(held) = held.as_ref().filter(|_| mounted) {
             repair::run_if_due(volume, &held.partition.path(), kind, || Ok(()));
@@ -83,7 +87,8 @@ pub(super) fn serve(volume: &Volume, setup: &SharedSetup, orders: &Receiver<Orde
                     held.iter().try_for_each(|reservation| reservation.release(setup))
                 });
                 if done.is_ok() {
-                    (held, mounted) = (None, false);
+                    held = None;
+                    mounted = false;
                 }
                 volume.done(token, done);
             }

@@ -47,7 +47,8 @@ pub(crate) fn child(mut parent: Link) -> Result<()> {
     let listener = TcpListener::bind((Ipv6Addr::UNSPECIFIED, port))?;
     let mut replica = Replica::open(Path::new(HOME), size, listener, peers)?;
     // This thread answers pings during a long round.
-    let ((ask, asked), mut requests) = (std::sync::mpsc::channel(), parent.try_clone()?);
+    let (ask, asked) = std::sync::mpsc::channel();
+    let mut requests = parent.try_clone()?;
     std::thread::Builder::new().spawn(move || {
         while requests
             .expect::<(Round, Vec<kodo_settings::Secret>)>()
@@ -107,7 +108,8 @@ fn prepare(name: &str, setup: &SyncSetup) -> Result<PathBuf> {
     let home = file_system::place(&format!("{name}.versions"));
     fs::create_dir_all(&home)?;
     // Room for the present version, the next one, and their number.
-    let ((user, group), size) = (setup.owner, 2 * setup.size + (64 << 10));
+    let (user, group) = setup.owner;
+    let size = 2 * setup.size + (64 << 10);
     let options = format!("mode=0700,uid={user},gid={group},size={size}");
     mount("tmpfs", &home, &options, Guard::Strict)?;
     std::os::unix::fs::symlink(home.join(CURRENT), file_system::place(name))?;
@@ -159,7 +161,8 @@ impl Synced<'_> {
         });
         match &done {
             Ok(size) => {
-                (self.facts.size, self.facts.apart_since) = (*size, None);
+                self.facts.size = *size;
+                self.facts.apart_since = None;
                 if std::mem::take(&mut self.failures) >= FAILURES {
                     self.volume.log(Class::INFO, "in sync again");
                 }

@@ -89,8 +89,8 @@ pub(super) fn discards_to_zero(directory: &Path) -> bool {
         // Free space has the alignment of pages. DRBD zeroes what is not aligned as the disk demands.
         let unit =
             number(&directory.join("queue/discard_granularity")).unwrap_or(0).max(PAGE as u64);
-        let (start, end) =
-            ((PROBE.start + 1).next_multiple_of(unit), (PROBE.end - 1) / unit * unit);
+        let start = (PROBE.start + 1).next_multiple_of(unit);
+        let end = (PROBE.end - 1) / unit * unit;
         let after = (start < end).then(|| {
             disk.discard(&(start..end)).and_then(|()| disk.read_bytes(start, end - start))
         });

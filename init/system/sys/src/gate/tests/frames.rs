@@ -142,7 +142,8 @@ fn segment(source: &[u8], destination: &[u8], port: u8, flags: u8) -> Vec<u8> {
 /// Such a segment for a VIP of each family, with these hardware addresses.
 pub(super) fn tcp(from: [u8; 6], mac: [u8; 6], port: u8, flags: u8) -> [Vec<u8>; 2] {
     let payload = |from: &[u8], to: &[u8]| segment(from, to, port, flags);
-    let (client4, client6) = (CLIENT4.octets(), CLIENT6.octets());
+    let client4 = CLIENT4.octets();
+    let client6 = CLIENT6.octets();
     let frames = [
         ipv4(CLIENT4, VIP4, TCP, &payload(&client4, &VIP4.octets())),
         ipv6(CLIENT6, VIP6, TCP, &payload(&client6, &VIP6.octets())),
@@ -201,7 +202,8 @@ pub(super) fn questions(
     let ping6 = icmp6(CLIENT6, v6, vec![128, 0, 0, 0, 0, 7, 0, 1]);
     let tcp = ipv4(CLIENT4, v4, TCP, &segment(&CLIENT4.octets(), &v4.octets(), 0, SYN));
     let tcp6 = ipv6(CLIENT6, v6, TCP, &segment(&CLIENT6.octets(), &v6.octets(), 0, SYN));
-    let (a4, a6) = (IpAddr::V4(v4), IpAddr::V6(v6));
+    let a4 = IpAddr::V4(v4);
+    let a6 = IpAddr::V6(v6);
     vec![
         ("ARP", arp(true, CLIENT4, v4), answer(a4, 21, None, 2)),
         ("ping", to(mac, ipv4(CLIENT4, v4, ICMP, &ping)), answer(a4, 23, Some((34, 0)), ICMP)),

@@ -275,7 +275,9 @@ impl Generator {
 
     /// The text for nftables. A value stands in the rule, in a variable or in a named set.
     pub(crate) fn nft(&mut self, chains: &mut [Chain]) -> String {
-        let (mut variables, mut sets, mut text) = (String::new(), String::new(), String::new());
+        let mut variables = String::new();
+        let mut sets = String::new();
+        let mut text = String::new();
         for chain in chains {
             let hook = chain.hook.map(|(kind, hook, priority)| {
                 format!(

@@ -55,7 +55,8 @@ impl Node {
         prepare: impl Fn(&Path),
     ) -> Node {
         let home = tempfile::tempdir().expect("a directory");
-        let (directory, volume) = (home.path().join("root"), home.path().join("volume"));
+        let directory = home.path().join("root");
+        let volume = home.path().join("volume");
         for (path, mode) in [(home.path(), 0o755), (&directory, 0o755), (&volume, 0o1777)] {
             std::fs::create_dir_all(path).expect("a directory");
             std::fs::set_permissions(path, std::fs::Permissions::from_mode(mode))

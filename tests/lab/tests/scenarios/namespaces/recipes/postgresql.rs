@@ -246,10 +246,8 @@ fn volume_recipe_restores_a_real_dump() {
     /// In Shift-JIS its first character ends with the byte of a backslash.
     const WORD: &str = "表示ソフト";
     // The network namespace of `example` reaches no mirror.
-    let (file, text) = (
-        tempfile::NamedTempFile::new().unwrap(),
-        include_str!("../../../../../../image/examples/database.toml"),
-    );
+    let file = tempfile::NamedTempFile::new().unwrap();
+    let text = include_str!("../../../../../../image/examples/database.toml");
     std::fs::write(&file, text.replace("debian = [\"postgresql-17\"]", "")).unwrap();
     let former = kodo_tests_lab::brought::build(file.path());
     let Some(root) = example("database.toml", "psql") else { return };

@@ -37,19 +37,21 @@ pub(crate) fn split(
             continue;
         };
         let name = resources.name(Member::Service(*first));
-        let (place, name) = (name.span(), name.get_ref());
+        let place = name.span();
+        let name = name.get_ref();
         if refused(sink, resources, groups, at, &services) {
             continue;
         }
-        let (own, group) = (groups.list.len(), &mut groups.list[at]);
+        let own = groups.list.len();
+        let group = &mut groups.list[at];
         let members = group.members.iter().copied();
         let (all, one) = members.partition(|member| everywhere(member).is_some());
         group.members = one;
         // A volume's group cannot promote: it must be free to run where the newest replica is.
         let has_volume = group.members.iter().any(|member| member.volume().is_some());
         let is_required = group.requires_services && !has_volume;
-        (group.promotes, group.optional_clone) =
-            (is_required.then_some(own), (!is_required).then_some(own));
+        group.promotes = is_required.then_some(own);
+        group.optional_clone = (!is_required).then_some(own);
         let clone = Group {
             name: name.clone(),
             members: all,
@@ -87,7 +89,8 @@ pub(crate) fn split(
 
 /// Refuses `requires_services = false` for a group with a service that starts and stops with it.
 fn refuse_required_service(sink: &mut Sink<'_>, resources: &Resources, groups: &Groups, at: usize) {
-    let (group, place) = (&groups.list[at], &groups.places[at].requires_services);
+    let group = &groups.list[at];
+    let place = &groups.places[at].requires_services;
     let mut services = group.members.iter().filter_map(|member| member.service());
     if let Some(place) = place.as_ref().filter(|_| !group.requires_services)
         && let Some(service) = services.find(|at| !resources.services[*at].everywhere)
@@ -111,8 +114,10 @@ fn refused(
     at: usize,
     services: &[usize],
 ) -> bool {
-    let (group, of) = (&groups.list[at], &groups.places[at]);
-    let (own, first) = (&group.name, services[0]);
+    let group = &groups.list[at];
+    let of = &groups.places[at];
+    let own = &group.name;
+    let first = services[0];
     let place = resources.name(Member::Service(first));
     let name = place.get_ref();
     if let Some(clones) = &of.clones {

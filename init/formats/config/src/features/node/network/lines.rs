@@ -69,7 +69,8 @@ pub(crate) fn derive(
     whole: &mut bool,
 ) -> Vec<Path> {
     let budget = serial_budget(groups);
-    let (mut all, mut lost) = (Vec::new(), false);
+    let mut all = Vec::new();
+    let mut lost = false;
     for (node, table) in nodes.iter().enumerate() {
         for (port, line) in table.serial.iter().enumerate() {
             match other_end(sink, nodes, node, line) {
@@ -91,7 +92,8 @@ pub(crate) fn derive(
                 ends.filter(move |line: &&Line<'_>| line.end.node == node && line.peer == peer)
                     .collect::<Vec<_>>()
             };
-            let (here, there) = (from(one, other), from(other, one));
+            let here = from(one, other);
+            let there = from(other, one);
             let paired = here.len().min(there.len());
             let odd = here.get(paired).map(|line| (line, one, other));
             let odd = odd.or_else(|| there.get(paired).map(|line| (line, other, one)));
@@ -199,7 +201,8 @@ fn pace(
             .help("write it at one end only, or the same value at both");
     }
     let baud = (*a.baud.get_ref()).min(*b.baud.get_ref());
-    let (fits, keepalive) = (shortest(budget, baud), timing.value.keepalive);
+    let fits = shortest(budget, baud);
+    let keepalive = timing.value.keepalive;
     let why = format!(
         "a heartbeat takes up to {} bits, and heartbeats may use half of the link's rate, so \
          that they never queue",

@@ -173,7 +173,8 @@ impl Nic {
 /// Checks one `[[node.nic]]` table; `None` if its role is invalid. Clears `complete` if a value is
 /// invalid or a LAN port has no static address, so that later checks do not rely on this port.
 pub(crate) fn port(sink: &mut Sink<'_>, entry: Entry<Table>, complete: &mut bool) -> Option<Nic> {
-    let (span, mut raw) = (entry.span, entry.value);
+    let span = entry.span;
+    let mut raw = entry.value;
     let addressed = raw.address.is_some();
     let (addresses, dhcp) =
         match raw.address.take().map(|address| (address.span(), address.into_inner())) {

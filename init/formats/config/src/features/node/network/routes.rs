@@ -81,7 +81,8 @@ fn is_link_local(own: &Cidr, router: IpAddr) -> bool {
 
 /// Reports routes of one node that compete.
 fn of_node(sink: &mut Sink<'_>, node: &Node) {
-    let (mut families, mut networks) = (Unique::new(), Unique::new());
+    let mut families = Unique::new();
+    let mut networks = Unique::new();
     for nic in &node.nics {
         for ipv4 in [true, false] {
             let gateway = nic.gateways.iter().find(|gateway| gateway.get_ref().is_ipv4() == ipv4);

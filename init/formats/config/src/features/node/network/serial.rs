@@ -53,7 +53,8 @@ pub(crate) fn line(
     entry: Entry<Table>,
     complete: &mut bool,
 ) -> Option<Serial> {
-    let (span, raw) = (entry.span, entry.value);
+    let span = entry.span;
+    let raw = entry.value;
     let written = (raw.keepalive.is_some(), raw.peer.is_some());
     let keepalive = raw.keepalive.and_then(|text| take(sink, text));
     let peer = raw.peer.and_then(|text| take(sink, text)).map(string);

@@ -13,7 +13,8 @@ fn port(nodes: &[Node], end: End) -> &Nic {
 /// The transport of the ports of one network. They must agree on it.
 pub(super) fn of(sink: &mut Sink<'_>, nodes: &[Node], ends: &[End]) -> Transport {
     let [first, others @ ..] = ends else { return Transport::None };
-    let (title, first) = (nodes[first.node].title(), port(nodes, *first));
+    let title = nodes[first.node].title();
+    let first = port(nodes, *first);
     let others = || others.iter().map(|end| port(nodes, *end));
     let place = |nic: &Nic| nic.heartbeat.as_ref().map_or(nic.span.clone(), toml::Spanned::span);
     let word = first.transport().word();

@@ -12,7 +12,8 @@ use crate::shared::lists::too_many;
 /// second path on the same cable would add little.
 pub(crate) fn settle(sink: &mut Sink<'_>, nics: &mut [Nic]) {
     for at in 0..nics.len() {
-        let (earlier, nic) = (&nics[..at], &nics[at]);
+        let earlier = &nics[..at];
+        let nic = &nics[at];
         let mut fellows = earlier.iter().filter(|other| other.shares_wire(nic));
         if let Some(first) = fellows.clone().find(|other| other.bond != nic.bond) {
             sink.error(&nic.span, "two ports on one bond have different `bond_mode`s")

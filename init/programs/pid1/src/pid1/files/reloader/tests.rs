@@ -48,7 +48,8 @@ impl World {
         self.reloader.handle_stop();
         // The svc helper takes requests in order.
         self.signal();
-        let (handler_at, ready_at) = (self.within(8), self.within(8));
+        let handler_at = self.within(8);
+        let ready_at = self.within(8);
         self.service =
             Service { loaded: self.installed, handler_at, ready_at, ..Service::default() };
         self.check = None;

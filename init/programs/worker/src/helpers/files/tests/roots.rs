@@ -43,7 +43,8 @@ fn deploy(
     items: &[Item],
     new: &[u8],
 ) -> std::result::Result<(Plan, u64), String> {
-    let (mut plan, index) = (plan(key, &image()), encoded(&items));
+    let mut plan = plan(key, &image());
+    let index = encoded(&items);
     plan.services[0].directory = format!("web@{key}");
     plan.services[0].index = Some(content("index", &index));
     let contents = [&index, new].map(|bytes| (content("", bytes).id, bytes.to_vec()));

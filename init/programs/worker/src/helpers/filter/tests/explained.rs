@@ -52,7 +52,8 @@ fn explanations_agree_with_nftables() {
         host.sysctl("ipv6/conf/all/disable_ipv6", 1);
         host.nft("table inet silent {\nchain arriving {\ntype filter hook prerouting priority 0; policy drop;\n}\n}\n");
     }
-    let (cluster, rules) = (namespaces::gateway(TABLES), site.load(TABLES).rules);
+    let cluster = namespaces::gateway(TABLES);
+    let rules = site.load(TABLES).rules;
     let names = script::counters(&rules);
     let measure =
         || {
@@ -61,7 +62,9 @@ fn explanations_agree_with_nftables() {
                 if rule.chain == Chain::RawOutput { 0 } else { counts[name][0] }
             }))
         };
-    let (mut expected, mut fates, mut identifier) = (measure(), Vec::new(), 4000);
+    let mut expected = measure();
+    let mut fates = Vec::new();
+    let mut identifier = 4000;
     let sources =
         ["192.168.0.50", "198.51.100.7", "10.1.0.30", "10.1.0.22", "10.1.0.66", "10.8.0.77"];
     let destinations = [

@@ -26,7 +26,8 @@ struct Site {
 
 fn serve(number: u8, failing: Arc<AtomicU8>) {
     let listen = |port| TcpListener::bind(SocketAddr::from(([127, 0, 1, number], port))).unwrap();
-    let (clients, checks) = (listen(3306), listen(9200));
+    let clients = listen(3306);
+    let checks = listen(9200);
     std::thread::spawn(move || {
         Vec::from_iter(
             clients.incoming().flatten().inspect(|mut client| drop(client.write_all(&[number]))),
@@ -70,7 +71,8 @@ server = [{{ address = "10.9.9.1:3306" }}, {{ address = "10.9.9.2:3306", backup 
             crate::setup::proxy::helper(&cluster, &cluster.nodes[0]).unwrap().remove(0);
         instance.servers =
             (1..=3).map(|number| endpoint(&format!("127.0.1.{number}:3306")).unwrap()).collect();
-        let (home, failing) = (tempfile::tempdir().unwrap(), Arc::<AtomicU8>::default());
+        let home = tempfile::tempdir().unwrap();
+        let failing = Arc::<AtomicU8>::default();
         (1..=3).for_each(|number| serve(number, Arc::clone(&failing)));
         let mut generated = haproxy::configuration(&cluster, service)
             .replace(LOCAL, ".")

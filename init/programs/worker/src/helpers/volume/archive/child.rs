@@ -282,7 +282,8 @@ impl Session {
     /// Stops the worker, and then removes what an import has left: its own files, or the old ones.
     fn end(&mut self, result: Outcome) {
         self.wish = Wish::End(result);
-        let (worker, root) = (self.worker.take().map(|worker| worker.thread), self.root.clone());
+        let worker = self.worker.take().map(|worker| worker.thread);
+        let root = self.root.clone();
         if self.setup.direction == Direction::Import && self.cleaner.is_none() {
             self.cleaner = Some(thread::spawn(move || {
                 worker.into_iter().for_each(|thread| drop(thread.join()));
@@ -309,7 +310,8 @@ fn empty(directory: &Path) -> Result<()> {
 
 impl Worker {
     fn start(work: Work, root: PathBuf, plan: Plan, durable: Vec<String>) -> Worker {
-        let ((sender, news), (pieces, input)) = (sync_channel(1), channel());
+        let (sender, news) = sync_channel(1);
+        let (pieces, input) = channel();
         let thread = thread::spawn(move || {
             let report =
                 |news| sender.send(news).map_err(|_| io::Error::from(ErrorKind::BrokenPipe));

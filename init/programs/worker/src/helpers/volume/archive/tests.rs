@@ -288,7 +288,8 @@ fn named_paths_are_replaced_and_nothing_else() {
 #[ignore = "needs root"]
 fn erased_files_are_remembered_until_all_are_replaced() {
     let Some(volume) = volume() else { return };
-    let (before, archive) = (listing(volume.path()), export(volume.path(), Paths::all()));
+    let before = listing(volume.path());
+    let archive = export(volume.path(), Paths::all());
     let staging = Staging::create(volume.path()).unwrap();
     staging.erase(&paths(&["db", "link"])).unwrap();
     assert!(!volume.path().join("db").exists() && volume.path().join("twin").exists());

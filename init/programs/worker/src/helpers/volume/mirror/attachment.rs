@@ -101,7 +101,8 @@ impl<'m> Attachment<'m> {
     /// The regular work: examines the replica, or attaches a disk again that has failed.
     pub(super) fn tend(&mut self) {
         self.look();
-        let (mirror, now) = (self.mirror, clock::boottime());
+        let mirror = self.mirror;
+        let now = clock::boottime();
         let Some(used) = self.used.clone() else {
             if mirror.state().facts.problem == Some(Problem::Unattached) && self.may_retry(now) {
                 // The next look tries again. The kernel may still have been releasing the old disk.
@@ -139,7 +140,8 @@ impl<'m> Attachment<'m> {
     fn may_retry(&mut self, now: Duration) -> bool {
         let is_due = now >= self.retry_at;
         if is_due {
-            (self.retry_at, self.pause) = (now + self.pause, REATTACH[1].min(self.pause * 2));
+            self.retry_at = now + self.pause;
+            self.pause = REATTACH[1].min(self.pause * 2);
         }
         is_due
     }
@@ -153,11 +155,15 @@ impl<'m> Attachment<'m> {
         // Each fails if it is done already. If the disk stays attached, the kernel keeps its partition.
         let _ = mirror.drbd.disconnect(&mirror.setup);
         let _ = mirror.drbd.detach();
-        (self.used, self.expected_by) = (None, None);
-        (self.retry_at, self.pause) = (Duration::ZERO, REATTACH[0]);
+        self.used = None;
+        self.expected_by = None;
+        self.retry_at = Duration::ZERO;
+        self.pause = REATTACH[0];
         self.seen.clear();
         let mut state = mirror.state();
-        (state.copy, state.metadata, state.discards) = (CopyState::Unusable, None, None);
+        state.copy = CopyState::Unusable;
+        state.metadata = None;
+        state.discards = None;
         state.partition.clear();
         state.facts =
             VolumeFacts { apart_since: Some(clock::boottime()), ..VolumeFacts::default() };
@@ -182,7 +188,9 @@ impl<'m> Attachment<'m> {
         if mirror.state().facts.problem == Some(Problem::Unattached) {
             mirror.set_problem(None);
         }
-        (self.used, self.retry_at, self.pause) = (Some(partition), Duration::ZERO, REATTACH[0]);
+        self.used = Some(partition);
+        self.retry_at = Duration::ZERO;
+        self.pause = REATTACH[0];
         if !std::mem::replace(&mut self.is_watched, true) {
             let own = Arc::clone(mirror);
             std::thread::spawn(move || own.watch());
@@ -192,7 +200,8 @@ impl<'m> Attachment<'m> {
     }
 
     fn attach(&mut self, partition: &Partition) -> Outcome {
-        let (mirror, path) = (self.mirror, &partition.path());
+        let mirror = self.mirror;
+        let path = &partition.path();
         path.clone_into(&mut mirror.state().partition);
         let failed = |error| format!("I/O error: {error}");
         let disk = Disk::open(path).map_err(failed)?;

@@ -72,7 +72,8 @@ impl Mirror {
     /// The regular examination. A read error is left to DRBD, which detaches a failed disk.
     pub(super) fn patrol(&self, partition: &Path) {
         let state = self.state();
-        let (copy, primary) = (state.copy, state.replica.is_primary());
+        let copy = state.copy;
+        let primary = state.replica.is_primary();
         drop(state);
         if copy == CopyState::Unusable {
             return;
@@ -100,7 +101,8 @@ impl Mirror {
     /// Reports the replica as unusable. It stays disconnected from now on.
     pub(super) fn refuse(&self, problem: Problem) {
         let mut state = self.state();
-        (state.facts.problem, state.copy) = (Some(problem), CopyState::Unusable);
+        state.facts.problem = Some(problem);
+        state.copy = CopyState::Unusable;
         self.volume.alert(problem.text());
         self.volume.facts(state.facts);
         self.publish(&mut state);

@@ -36,7 +36,9 @@ impl Mirror {
     fn begin(&self, action: VolumeAction, in_use: bool) -> Outcome {
         let state = self.state();
         let copy = state.copy;
-        let (facts, disputed, refused) = (state.facts, state.is_disputed(), state.is_refused());
+        let facts = state.facts;
+        let disputed = state.is_disputed();
+        let refused = state.is_refused();
         drop(state);
         let link = status::read(self.volume.id.0);
         let refuse = |why: &str| Err(why.to_owned());

@@ -26,7 +26,8 @@ pub(super) struct Replica {
 impl Replica {
     pub(super) fn take(&mut self, line: &str) {
         let mut words = line.split_ascii_whitespace();
-        let (event, object) = (words.next(), words.next());
+        let event = words.next();
+        let object = words.next();
         for (key, value) in words.filter_map(|word| word.split_once(':')) {
             let field = match key {
                 // A connection has the role of the other copy.
@@ -148,7 +149,8 @@ mod tests {
             ("change peer-device name:r0 replication:Established peer-disk:UpToDate", true),
             ("nonsense", false),
         ];
-        let (alone, synced) = (Some(CopyState::Alone), Some(CopyState::Synced));
+        let alone = Some(CopyState::Alone);
+        let synced = Some(CopyState::Synced);
         assert_eq!(states(&source), [alone, alone, alone, None, alone, alone, synced]);
     }
 

@@ -63,7 +63,8 @@ impl Mirror {
     /// The first step of a repair, if one may begin.
     fn check_repair(&self) -> Result<Step, Refusal> {
         self.volume.repair.require_idle()?;
-        let (link, copy) = (status::read(self.volume.id.0), self.state().copy);
+        let link = status::read(self.volume.id.0);
+        let copy = self.state().copy;
         let later = |why| {
             Refusal::new(
                 why,
@@ -110,7 +111,8 @@ impl Mirror {
 
     /// Fails if the replicas are known to differ. One of them may be intact.
     pub(super) fn require_equal(&self) -> Result<(), Refusal> {
-        let (link, name) = (status::read(self.volume.id.0), &self.volume.name);
+        let link = status::read(self.volume.id.0);
+        let name = &self.volume.name;
         if (link.connected && link.differing > 0) || self.state().awaits_choice() {
             return Err(Refusal::new(
                 "the replicas differ, so one of them may be intact",

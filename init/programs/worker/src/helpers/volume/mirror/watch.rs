@@ -42,7 +42,8 @@ impl Mirror {
         let poller = Poller::new()?;
         poller.add(&output, 0, Interest::Read)?;
         let mut ready = Ready::new();
-        let (mut text, mut buffer) = (Vec::new(), [0; 4096]);
+        let mut text = Vec::new();
+        let mut buffer = [0; 4096];
         self.state().replica = Replica::default();
         let mut wait = None;
         let mut refused = 0;
@@ -96,7 +97,8 @@ impl Mirror {
         state.metadata = found.or(state.metadata);
         let was_alone = state.metadata.is_some_and(|last| last.alone);
         if state.replica.resyncs() || state.replica.state(alone) == Some(CopyState::Synced) {
-            (state.facts.diverged, state.discards) = (false, None);
+            state.facts.diverged = false;
+            state.discards = None;
             state
                 .facts
                 .problem
@@ -176,7 +178,8 @@ impl Mirror {
         if let Err(why) = attached {
             self.volume.alert(&format!("its disk cannot be attached again: {why}"));
             let mut state = self.state();
-            (state.reattaches, state.copy) = (false, CopyState::Unusable);
+            state.reattaches = false;
+            state.copy = CopyState::Unusable;
             self.publish(&mut state);
         }
     }
@@ -196,7 +199,8 @@ impl Mirror {
     fn report(&self, state: &mut State) {
         let status::Status { connected, resync, comparison, differing, .. } =
             status::read(self.volume.id.0);
-        let (old, in_sync) = (state.facts, state.copy == CopyState::Synced);
+        let old = state.facts;
+        let in_sync = state.copy == CopyState::Synced;
         let apart_since = old.apart_since.or(Some(clock::boottime())).filter(|_| !in_sync);
         let size = partition::size(&self.drbd.device());
         // Blocks also differ for a moment when the volume grows or the connection fails.

@@ -71,7 +71,8 @@ fn reservation_of_an_older_release_becomes_exclusive() {
 fn only_a_key_that_was_registered_is_logged_as_preempted() {
     let other = key(&setup(), NodeId(1));
     for (keys, holder, expected) in [([0, other], Some((1, false)), 1), ([0, 0], None, 0)] {
-        let (lun, mut lines) = (Lun { keys: keys.into(), holder: holder.into() }, 0);
+        let lun = Lun { keys: keys.into(), holder: holder.into() };
+        let mut lines = 0;
         seize(&lun, &setup(), &AtomicBool::new(true), |_| lines += 1).unwrap();
         assert_eq!(lines, expected);
     }
