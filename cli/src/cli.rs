@@ -36,9 +36,12 @@ impl Cli {
 
 /// Makes `file` the default of each argument that defaults to `cluster.toml`, in all subcommands.
 fn with_default_file(command: clap::Command, file: &Path) -> clap::Command {
-    let replace = |argument: clap::Arg| match argument.get_default_values() == [DEFAULT_FILE] {
-        true => argument.default_value(file.as_os_str().to_owned()),
-        false => argument,
+    let replace = |argument: clap::Arg| {
+        if argument.get_default_values() == [DEFAULT_FILE] {
+            argument.default_value(file.as_os_str().to_owned())
+        } else {
+            argument
+        }
     };
     command.mut_args(replace).mut_subcommands(|inner| with_default_file(inner, file))
 }

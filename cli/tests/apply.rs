@@ -278,7 +278,7 @@ fn kodo(nodes: &[&Node], words: &[&str], file: &Path) -> (i32, String) {
         line.ends_with("of the published example\n") || line.ends_with("explains each warning.\n")
     };
     let errors = stderr.split_inclusive('\n').filter(|line| !is_about_secrets(line));
-    (status.code().unwrap(), stdout + &String::from_iter(errors))
+    (status.code().unwrap(), stdout + &errors.collect::<String>())
 }
 
 #[test]

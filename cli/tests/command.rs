@@ -17,8 +17,8 @@ struct Node {
 
 impl Node {
     fn new(answers: &[(u16, &str)]) -> Node {
-        let answers =
-            Vec::from_iter(answers.iter().map(|(status, body)| Response::new(*status, *body)));
+        let answers: Vec<_> =
+            answers.iter().map(|(status, body)| Response::new(*status, *body)).collect();
         let mut answers = answers.into_iter();
         let (asks, asked) = mpsc::channel();
         let address = mock::node(move |Request { head, body, .. }| {

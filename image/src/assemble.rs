@@ -189,10 +189,11 @@ fn assemble(
         .iter()
         .zip(&request.plan.roots)
         .map(|(root, wanted)| service_tree(&request.plan, wanted, root));
-    let services = Vec::from_iter(services);
-    let boot = match request.plan.starts_others {
-        true => Some(boot_tree(&request.plan, &kernel, repository, progress)?),
-        false => None,
+    let services: Vec<_> = services.collect();
+    let boot = if request.plan.starts_others {
+        Some(boot_tree(&request.plan, &kernel, repository, progress)?)
+    } else {
+        None
     };
     let keys = request.plan.enrolled.then(|| keys_tree(&request.plan));
     let trees = [&modules, &node, &binaries].into_iter().chain(&services);

@@ -30,7 +30,7 @@ pub(crate) fn compile(
         return Ok(());
     };
     let is_container = matches!(wanted.root.origin.get_ref(), Origin::Oci(_));
-    let own = BTreeSet::from_iter(wanted.files.iter().map(|file| &file.origin));
+    let own: BTreeSet<_> = wanted.files.iter().map(|file| &file.origin).collect();
     let targets =
         built.tree.entries().filter_map(|(path, _)| Some((path, built.tree.find(path)?.1)));
     let sources = targets.filter(|(path, entry)| {
@@ -41,8 +41,8 @@ pub(crate) fn compile(
             && matches!(entry.node, Node::File(_))
             && (!is_container || own.contains(&entry.origin))
     });
-    let list =
-        String::from_iter(sources.map(|(path, entry)| format!("{} /{path}\n", entry.modified)));
+    let list: String =
+        sources.map(|(path, entry)| format!("{} /{path}\n", entry.modified)).collect();
     if list.is_empty() {
         return Ok(());
     }

@@ -86,10 +86,12 @@ fn check_api_certificates(cluster: &Cluster, tls: &Tls, base: &Path) -> Result<V
     let path = base.join(&tls.directory).join(Tls::AUTHORITY);
     let pem = kodo_config::text::read(&path).unwrap_or_default();
     let name = path.display();
-    let mut warnings = Vec::from_iter(match Validity::of_pem(&pem) {
+    let mut warnings: Vec<_> = match Validity::of_pem(&pem) {
         Some(validity) => expiry(&name.to_string(), validity),
         None => Some(format!("{name} has no certificate, so the API's issuer was not verified")),
-    });
+    }
+    .into_iter()
+    .collect();
     for (node, own) in cluster.nodes.iter().zip(&tls.certificates) {
         let Some(own) = own else { continue };
         let identity = Identity::read(own.expose()).map_err(|why| unusable(tls, node, &why))?;

@@ -17,9 +17,12 @@ pub(crate) fn for_each_file(
     progress: &mut dyn Progress,
     mut visit: impl FnMut(&Path, &mut dyn Read) -> Result<()>,
 ) -> Result<()> {
-    for_each_entry(deb, progress, |entry| match entry.header().entry_type().is_file() {
-        true => visit(&path_of(deb, entry)?, entry),
-        false => Ok(()),
+    for_each_entry(deb, progress, |entry| {
+        if entry.header().entry_type().is_file() {
+            visit(&path_of(deb, entry)?, entry)
+        } else {
+            Ok(())
+        }
     })
 }
 
@@ -27,9 +30,10 @@ pub(crate) fn for_each_file(
 fn path_of(deb: &Path, entry: &tar::Entry<'_, &mut dyn Read>) -> Result<PathBuf> {
     let path = entry.path().map_err(|error| damaged(deb, &error))?;
     let clean = path.strip_prefix(".").unwrap_or(&path);
-    match clean.components().all(|part| matches!(part, Component::Normal(_))) {
-        true => Ok(clean.to_owned()),
-        false => Err(damaged(deb, &format!("{} leads out of the package", path.display()))),
+    if clean.components().all(|part| matches!(part, Component::Normal(_))) {
+        Ok(clean.to_owned())
+    } else {
+        Err(damaged(deb, &format!("{} leads out of the package", path.display())))
     }
 }
 

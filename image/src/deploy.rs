@@ -75,7 +75,7 @@ impl Deploy {
             .files
             .iter()
             .filter_map(|file| built.tree.settle(file.path.trim_start_matches('/')));
-        let own = BTreeSet::from_iter(own);
+        let own: BTreeSet<_> = own.collect();
         let mut items = Vec::new();
         let mut contents = HashMap::new();
         for (path, entry) in built.tree.entries().filter(|(path, _)| !own.contains(*path)) {

@@ -91,7 +91,8 @@ pub(crate) fn require_features(source: &Source, cluster: &Cluster) -> Result<()>
         ),
         (peers.any(|peer| peer.password.is_some()), "TCP MD5 for a BGP peer's `password_file`"),
     ];
-    let lacks = Vec::from_iter(needs.iter().filter(|(is_used, _)| *is_used).map(|(_, what)| *what));
+    let lacks: Vec<_> =
+        needs.iter().filter(|(is_used, _)| *is_used).map(|(_, what)| *what).collect();
     if !matches!(source, Source::Tuned) || lacks.is_empty() {
         return Ok(());
     }

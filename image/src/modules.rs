@@ -205,7 +205,11 @@ impl Library {
         if known.contains(parameter) || ["async_probe", "dyndbg"].contains(&parameter) {
             return Ok(true);
         }
-        let known = if known.is_empty() { "none".into() } else { Vec::from_iter(known).join(", ") };
+        let known = if known.is_empty() {
+            "none".into()
+        } else {
+            known.into_iter().collect::<Vec<_>>().join(", ")
+        };
         Err(Error::new(format!("the module {module} has no parameter {parameter}")).next(format!(
             "correct `kernel_parameters` in the cluster file. The module has: {known}"
         )))
@@ -214,11 +218,12 @@ impl Library {
     /// Refuses a name that is not the loadable driver of a watchdog.
     pub(crate) fn check_watchdog(&self, driver: &str) -> Result<()> {
         let path = self.paths.get(driver).and_then(|path| path.strip_prefix(&self.root).ok());
-        match path.is_some_and(|path| path.to_string_lossy().contains("watchdog")) {
-            true => Ok(()),
-            false => Err(Error::new(format!("this kernel has no watchdog module {driver}")).next(
+        if path.is_some_and(|path| path.to_string_lossy().contains("watchdog")) {
+            Ok(())
+        } else {
+            Err(Error::new(format!("this kernel has no watchdog module {driver}")).next(
                 "correct `driver` in `[watchdog]`: docs/deploy/hardware.md lists the watchdog drivers of Debian's kernel",
-            )),
+            ))
         }
     }
 

@@ -15,10 +15,7 @@ pub(crate) fn modules(cluster: &Cluster) -> impl Iterator<Item = String> {
 /// The LAN of each VIP address, counted from 1; empty if all are on the first.
 pub(crate) fn vip_lans(cluster: &Cluster) -> Vec<usize> {
     let lans = cluster.vips.iter().flat_map(|vip| vip.addresses.iter().map(|_| vip.lan + 1));
-    match cluster.vips.iter().all(|vip| vip.lan == 0) {
-        true => Vec::new(),
-        false => lans.collect(),
-    }
+    if cluster.vips.iter().all(|vip| vip.lan == 0) { Vec::new() } else { lans.collect() }
 }
 
 /// The NICs that a node's ports use, each once, and the ports.

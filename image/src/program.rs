@@ -106,7 +106,7 @@ impl Build {
                 }
             })
         });
-        let what = Vec::from_iter(programs.iter().map(|program| program.what)).join(" and ");
+        let what = programs.iter().map(|program| program.what).collect::<Vec<_>>().join(" and ");
         Ok(Build {
             what,
             results: programs.iter().map(|program| compiled(program, effort, &target)).collect(),

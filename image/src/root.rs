@@ -116,7 +116,7 @@ pub fn wanted(cluster: &Cluster, base: &Path) -> Result<Vec<Wanted>> {
 /// One of them, without its `files`. `None` if it has no root.
 fn without_files(cluster: &Cluster, service: &Service, base: &Path) -> Option<Wanted> {
     let at = cluster.services.iter().position(|other| other.name == service.name)?;
-    let mut generated = Vec::from_iter(served::resolver(cluster));
+    let mut generated: Vec<_> = served::resolver(cluster).into_iter().collect();
     if service.proxies_of.is_some() {
         generated.extend(served::local());
     }
@@ -249,7 +249,7 @@ fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress
     })?;
     let on_volume = wanted.volume.iter().chain(root.layout.persistent.keys());
     startable(&tree, &launch, &on_volume.filter(|_| root.agent.is_none()).collect::<Vec<_>>())?;
-    let mut hooks = BTreeSet::from_iter(beside.iter().map(|(_, path)| (*path).to_owned()));
+    let mut hooks: BTreeSet<_> = beside.iter().map(|(_, path)| (*path).to_owned()).collect();
     for (word, path) in beside {
         executable(&tree, path).map_err(|why| {
             let refused = Error::new(format!("cannot run {path} for `{word}`")).because(why);
@@ -431,7 +431,7 @@ fn prepare(
     }
     let program = agent.program();
     script::answers(tree, &program)?;
-    let lacks = Vec::from_iter(script::lacks(tree, &program)).join(", ");
+    let lacks = script::lacks(tree, &program).into_iter().collect::<Vec<_>>().join(", ");
     if !lacks.is_empty() {
         progress.note(&format!("{program} names what the root of {service} lacks: {lacks}; what it needs goes into `keep`"));
     }

@@ -42,7 +42,7 @@ fn add_crates(
     relations: &mut Vec<Value>,
 ) {
     for line in CRATES.lines() {
-        let [programs, name, version, licence] = Vec::from_iter(line.splitn(4, ' '))[..] else {
+        let [programs, name, version, licence] = line.splitn(4, ' ').collect::<Vec<_>>()[..] else {
             continue;
         };
         if programs.split(',').any(&has_program) {
@@ -89,9 +89,8 @@ pub(crate) fn of(
         packages.push(package(&id, &source.name, version, sha256, locator));
         relations.push(relation(IMAGE, "CONTAINS", &id));
     }
-    let paths = BTreeSet::from_iter(
-        trees.iter().flat_map(|tree| tree.entries()).map(|(path, _)| path.to_string()),
-    );
+    let paths: BTreeSet<_> =
+        trees.iter().flat_map(|tree| tree.entries()).map(|(path, _)| path.to_string()).collect();
     let has_program = |name: &str| name == "init" || paths.contains(&format!("lib/{name}"));
     add_crates(has_program, &mut packages, &mut relations);
     document(

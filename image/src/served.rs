@@ -173,9 +173,10 @@ fn generated(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<Fi
 /// Reads a certificate chain and its private key, from one PEM file or from a certbot directory.
 /// Fails if the certificate has expired.
 pub(crate) fn certificate(path: &Path) -> Result<Identity> {
-    let parts = match path.is_dir() {
-        true => vec![path.join("fullchain.pem"), path.join("privkey.pem")],
-        false => vec![path.to_owned()],
+    let parts = if path.is_dir() {
+        vec![path.join("fullchain.pem"), path.join("privkey.pem")]
+    } else {
+        vec![path.to_owned()]
     };
     let mut text = String::new();
     for part in parts {

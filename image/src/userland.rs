@@ -33,9 +33,10 @@ impl Userland {
             bytecode::compile(root, wanted, progress)?;
         }
         let tools = tools::tree(plan, repository, progress)?;
-        let untested = match request.checks {
-            true => check::run(plan, &roots, tools.as_ref().map(|(tree, _)| tree), progress)?,
-            false => vec!["no configuration was tested".to_owned()],
+        let untested = if request.checks {
+            check::run(plan, &roots, tools.as_ref().map(|(tree, _)| tree), progress)?
+        } else {
+            vec!["no configuration was tested".to_owned()]
         };
         Ok(Userland { roots, tools, untested })
     }

@@ -110,9 +110,10 @@ impl Generator<'_> {
             self,
             "[[node.nic]]\nrole = \"lan\"\naddress = {outside}\ngateway = {gateway}\nforward = {forward}"
         );
-        match self.has(Bond) {
-            true => put!(self, "bond = [\"{mac}:01\", \"{mac}:04\"]"),
-            false => put!(self, "mac = \"{mac}:01\""),
+        if self.has(Bond) {
+            put!(self, "bond = [\"{mac}:01\", \"{mac}:04\"]");
+        } else {
+            put!(self, "mac = \"{mac}:01\"");
         }
         let inside = self.both(&format!("10.1.0.1{n}/24"), &format!("fd01::1{n}/64"));
         put!(
@@ -249,10 +250,8 @@ impl Generator<'_> {
                 "forward = \"{}\"\nschedule = \"mh\"",
                 self.pick(&["nat", "direct", "tunnel"])
             );
-            let (address, servers) = match self.has(Ipv6) && self.rng.bool() {
-                true => (1, "fd01::2"),
-                false => (0, "10.1.0.2"),
-            };
+            let (address, servers) =
+                if self.has(Ipv6) && self.rng.bool() { (1, "fd01::2") } else { (0, "10.1.0.2") };
             let is_routed = self.text.rsplit("[[balancer]]").next().unwrap().contains("front");
             let vips = [["192.168.0.33", "fd00::33"], ["203.0.113.80", "2001:db8::80"]];
             put!(self, "address = \"{}\"", vips[usize::from(is_routed)][address]);
@@ -310,7 +309,7 @@ fn all_pairs_meet(suite: &str) {
     let mut passed = 0;
     let mut refusals = Vec::new();
     for _ in 0..ATTEMPTS {
-        let features = BTreeSet::from_iter(FEATURES.into_iter().filter(|_| rng.bool()));
+        let features: BTreeSet<_> = FEATURES.into_iter().filter(|_| rng.bool()).collect();
         let met = pairs(&features);
         if met.is_disjoint(&unmet) {
             continue;
@@ -348,7 +347,7 @@ fn all_pairs_meet(suite: &str) {
     println!(
         "{suite}: {passed} files passed, {} were refused: {:#?}",
         refusals.len(),
-        BTreeSet::from_iter(&refusals)
+        refusals.iter().collect::<BTreeSet<_>>()
     );
     assert_eq!(unmet, BTreeSet::new(), "these pairs met in no file that passes");
 }

@@ -64,11 +64,13 @@ impl Target {
         let (until, longer) = self.calm;
         let last = due.saturating_sub(self.interval);
         let is_answered = self.hop.is_known() && self.waiting[slot(self.seq)].is_none();
-        let usual = match is_answered && last < until {
-            true => (last + longer, longer / 2),
+        let usual = if is_answered && last < until {
+            (last + longer, longer / 2)
+        } else if self.was_calm {
             // This makes up for the request that was left out.
-            false if self.was_calm => (last + self.interval / 2, Now::ZERO),
-            false => (due, self.interval / 8),
+            (last + self.interval / 2, Now::ZERO)
+        } else {
+            (due, self.interval / 8)
         };
         // The first request whose answer counts for the lease goes out at once.
         Some(if last < until && until < usual.0 { (until, Now::ZERO) } else { usual })

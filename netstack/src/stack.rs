@@ -509,9 +509,12 @@ impl Stack {
         mac: Mac,
         handle: impl Fn(&mut Vip, Now, usize, Claimant, &mut Jitter),
     ) {
-        let by = || match self.members.iter().any(|member| *member == mac) {
-            true => Claimant::Member(mac),
-            false => Claimant::Stranger(mac),
+        let by = || {
+            if self.members.iter().any(|member| *member == mac) {
+                Claimant::Member(mac)
+            } else {
+                Claimant::Stranger(mac)
+            }
         };
         let now = self.now;
         let jitter = &mut self.jitter;

@@ -36,9 +36,10 @@ impl Peer {
     /// hop that is unknown or silent is resolved with every heartbeat for a while.
     pub(crate) fn prepare(&mut self, now: Now) {
         let doubtful = !self.hop.is_known() || self.unanswered >= limits::UNANSWERED.start;
-        match doubtful && self.unanswered < limits::UNANSWERED.end {
-            true => self.hop.ask_at_once(now),
-            false => self.hop.ask(now),
+        if doubtful && self.unanswered < limits::UNANSWERED.end {
+            self.hop.ask_at_once(now);
+        } else {
+            self.hop.ask(now);
         }
         self.unanswered = self.unanswered.saturating_add(1);
     }

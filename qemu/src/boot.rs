@@ -231,9 +231,10 @@ impl BootNode {
             heartbeat: Heartbeat::Ethernet,
             forward: false,
         };
-        match self.ports.is_empty() {
-            true => self.nics.iter().enumerate().map(plain).collect(),
-            false => self.ports.clone(),
+        if self.ports.is_empty() {
+            self.nics.iter().enumerate().map(plain).collect()
+        } else {
+            self.ports.clone()
         }
     }
 

@@ -32,10 +32,14 @@ impl<'a> Client<'a> {
 
     /// The URL of the service, for a browser.
     pub(crate) fn url(&self) -> Option<String> {
-        self.port.map(|port| match self.core.options.probe.http {
-            _ if self.core.options.is_https => format!("https://127.0.0.1:{port}/"),
-            true => format!("http://127.0.0.1:{port}/"),
-            false => format!("127.0.0.1:{port}"),
+        let options = &self.core.options;
+        let port = self.port?;
+        Some(if options.is_https {
+            format!("https://127.0.0.1:{port}/")
+        } else if options.probe.http {
+            format!("http://127.0.0.1:{port}/")
+        } else {
+            format!("127.0.0.1:{port}")
         })
     }
 

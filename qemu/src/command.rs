@@ -394,10 +394,8 @@ impl<'a> Words<'a> {
         let within = within
             .map(|time| duration(time).ok_or_else(|| self.bad(time, "a time like 20s or 500ms")));
         // Restores the quotes around words with blanks.
-        let quoted = |word: &String| match word.contains(' ') {
-            true => format!("\"{word}\""),
-            false => word.clone(),
-        };
+        let quoted =
+            |word: &String| if word.contains(' ') { format!("\"{word}\"") } else { word.clone() };
         let words: Vec<String> = words.iter().map(quoted).collect();
         Ok((words.join(" "), within.transpose()?))
     }

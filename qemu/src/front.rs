@@ -36,10 +36,7 @@ pub fn run(lab: Lab, options: &FrontOptions) -> Result<()> {
     let _control = control::ControlSocket::open(&options.home, &session)?;
     end_on_signals(&session)?;
     let terminal = std::io::stdin().is_terminal() && std::io::stdout().is_terminal();
-    let shown = match terminal {
-        true => tui::run(&session),
-        false => plain::run(&session, options.stay),
-    };
+    let shown = if terminal { tui::run(&session) } else { plain::run(&session, options.stay) };
     session.end();
     let saved = session.lab().save();
     // The cursor is still where the prompt was.

@@ -149,10 +149,13 @@ impl fmt::Display for Event {
             Self::Watchdog { node, action } => {
                 write!(f, "{node:<9} hardware watchdog fired: {action}")
             }
-            Self::Running { node, running, how } => match running {
-                true => write!(f, "{node:<9} runs on after {how}"),
-                false => write!(f, "{node:<9} stopped ({how})"),
-            },
+            Self::Running { node, running, how } => {
+                if *running {
+                    write!(f, "{node:<9} runs on after {how}")
+                } else {
+                    write!(f, "{node:<9} stopped ({how})")
+                }
+            }
             Self::Carrier { cable, end, up } => {
                 let state = if *up { "up" } else { "down" };
                 write!(f, "{cable:<9} carrier {state} at {end}")

@@ -170,9 +170,10 @@ impl Machine {
         self.send(message(done));
         answer.recv_timeout(within).map_err(|error| match error {
             RecvTimeoutError::Timeout => {
-                let hint = match self.state.lock().stalled {
-                    true => "; it is stalled, unstall it first",
-                    false => "",
+                let hint = if self.state.lock().stalled {
+                    "; it is stalled, unstall it first"
+                } else {
+                    ""
                 };
                 let seconds = within.as_secs();
                 self.fail(format!("did not {what} within {seconds} s{hint}"))

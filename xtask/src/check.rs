@@ -38,7 +38,7 @@ pub(crate) fn run(args: &Args) -> Result {
         Some(commit) => changes::since(&root, commit)?,
         None => changes::latest(&root)?,
     };
-    let crates = BTreeSet::from_iter(paths.iter().flat_map(|path| crates_of(&root, path)));
+    let crates: BTreeSet<_> = paths.iter().flat_map(|path| crates_of(&root, path)).collect();
     if crates.is_empty() {
         println!("nothing has changed");
         return Ok(());

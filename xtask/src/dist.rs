@@ -117,7 +117,7 @@ pub(crate) fn run(common: Common) -> Result {
     println!("== container image");
     container::build(common, &package, &dist.join(format!("kodo-{VERSION}-container.tar")))?;
 
-    let mut names = Vec::from_iter(fs::read_dir(&dist)?.flatten().map(|entry| entry.file_name()));
+    let mut names: Vec<_> = fs::read_dir(&dist)?.flatten().map(|entry| entry.file_name()).collect();
     names.sort();
     let sums = output(Command::new("sha256sum").args(names).current_dir(&dist))?;
     fs::write(dist.join("SHA256SUMS"), &sums)?;

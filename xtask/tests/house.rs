@@ -121,7 +121,7 @@ fn crates_import_only_from_their_layer_and_below() {
 /// The crates that are linked into a program.
 fn linked(package: &str) -> BTreeSet<String> {
     let words = "tree --offline --edges normal,no-proc-macro --prefix none --package";
-    let tree = output("cargo", &Vec::from_iter(words.split(' ').chain([package])));
+    let tree = output("cargo", &words.split(' ').chain([package]).collect::<Vec<_>>());
     tree.lines().filter_map(|line| Some(line.split(' ').next()?.to_owned())).collect()
 }
 
@@ -138,12 +138,13 @@ fn sbom_lists_the_crates_that_the_programs_link() {
     for (program, package) in programs {
         let words =
             "tree --offline --edges normal,no-proc-macro --prefix none --format {p}|{l}| --package";
-        for line in output("cargo", &Vec::from_iter(words.split(' ').chain([package]))).lines() {
-            let [package, licence, _] = Vec::from_iter(line.split('|'))[..] else {
+        for line in output("cargo", &words.split(' ').chain([package]).collect::<Vec<_>>()).lines()
+        {
+            let [package, licence, _] = line.split('|').collect::<Vec<_>>()[..] else {
                 panic!("{line}")
             };
             // Only kodo's own crates have a path after their version.
-            if let [name, version] = Vec::from_iter(package.split(' '))[..] {
+            if let [name, version] = package.split(' ').collect::<Vec<_>>()[..] {
                 let line = format!(
                     "{name} {} {}",
                     &version[1..],
@@ -153,10 +154,10 @@ fn sbom_lists_the_crates_that_the_programs_link() {
             }
         }
     }
-    let lines = crates
-        .into_iter()
-        .map(|(line, users)| format!("{} {line}\n", Vec::from_iter(users).join(",")));
-    let found = String::from_iter(lines);
+    let lines = crates.into_iter().map(|(line, users)| {
+        format!("{} {line}\n", users.into_iter().collect::<Vec<_>>().join(","))
+    });
+    let found: String = lines.collect();
     let path = root().join("image/crates.txt");
     if std::env::var_os("KODO_BLESS").is_some() {
         std::fs::write(&path, &found).expect("a file");
@@ -325,7 +326,9 @@ fn imported_commands(source: &str, depth: usize) -> BTreeSet<String> {
     let relative = code.split(&parent).skip(1).filter(|_| depth > 0);
     let lists = code.split("commands::").skip(1).chain(relative).flat_map(|rest| {
         match rest.strip_prefix('{') {
-            Some(list) => Vec::from_iter(list.split('}').take(1).flat_map(|list| list.split(','))),
+            Some(list) => {
+                list.split('}').take(1).flat_map(|list| list.split(',')).collect::<Vec<_>>()
+            }
             None => vec![rest],
         }
     });
@@ -340,7 +343,7 @@ fn no_import_circle_spans_two_commands() {
     for file in files("cli/src", ".rs") {
         let source = std::fs::read_to_string(root().join(&file)).expect("source");
         let path = file.with_extension("").display().to_string();
-        match Vec::from_iter(path.split('/').skip(2))[..] {
+        match path.split('/').skip(2).collect::<Vec<_>>()[..] {
             ["main" | "cli" | "dispatch", ..] => continue,
             ["commands", command, ref inner @ ..] => {
                 let others = imported_commands(&source, inner.len() + 1)

@@ -118,9 +118,10 @@ pub fn run(args: &Args, tools: &Tools) -> Result {
                 [line] => line.clone(),
                 words => words.iter().map(quoted).collect::<Vec<_>>().join(" "),
             };
-            match control::send(&home, &line, &mut std::io::stdout())? {
-                true => Ok(()),
-                false => Err(format!("`{line}` was not done").into()),
+            if control::send(&home, &line, &mut std::io::stdout())? {
+                Ok(())
+            } else {
+                Err(format!("`{line}` was not done").into())
             }
         }
     }
@@ -414,9 +415,10 @@ fn token_of_image(args: &Args) -> String {
 
 /// Quotes an argument from the second terminal for the syntax of the lab's commands.
 fn quoted(word: &String) -> String {
-    match word.contains([' ', '#']) && !word.contains('"') {
-        true => format!("\"{word}\""),
-        false => word.clone(),
+    if word.contains([' ', '#']) && !word.contains('"') {
+        format!("\"{word}\"")
+    } else {
+        word.clone()
     }
 }
 

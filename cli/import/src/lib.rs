@@ -137,9 +137,10 @@ mod tests {
         draft.notes.clear();
         write::check(
             &mut draft,
-            &String::from_iter(
-                text.split_inclusive("\n\n").filter(|table| !table.contains(forgotten)),
-            ),
+            &text
+                .split_inclusive("\n\n")
+                .filter(|table| !table.contains(forgotten))
+                .collect::<String>(),
         );
         draft.notes.iter().map(ToString::to_string).collect()
     }

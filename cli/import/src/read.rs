@@ -68,9 +68,12 @@ pub(crate) fn read(files: &[Recognised<'_>], disk: Disk<'_>) -> Result<Draft, Fa
     // A pattern such as `*.conf` also matches a server's includes.
     let is_foreign =
         |(_, line): (Place, &str)| line.ends_with([';', ':']) || line.starts_with("nameserver");
-    let parts = Vec::from_iter(of(None).into_iter().filter(|&(_, content)| {
-        !text::lines("", content).filter(|(_, line)| !line.starts_with('!')).any(is_foreign)
-    }));
+    let parts: Vec<_> = of(None)
+        .into_iter()
+        .filter(|&(_, content)| {
+            !text::lines("", content).filter(|(_, line)| !line.starts_with('!')).any(is_foreign)
+        })
+        .collect();
     included.extend(keepalived::read(&mut draft, &keepalived, &parts)?);
     draft.join_routers();
     draft.put_uplink_first();
@@ -107,9 +110,10 @@ fn read_heartbeat_and_pacemaker<'a>(
 ) -> Result<(), Fault> {
     let hacf = of(Format::HaCf);
     let haresources = of(Format::HaResources);
-    let settings = match hacf.is_empty() && haresources.is_empty() {
-        true => hacf::Settings::default(),
-        false => hacf::read(draft, &hacf)?,
+    let settings = if hacf.is_empty() && haresources.is_empty() {
+        hacf::Settings::default()
+    } else {
+        hacf::read(draft, &hacf)?
     };
     let cibs = [of(Format::Cib), of(Format::Crm)];
     let corosync = of(Format::Corosync);

@@ -105,9 +105,8 @@ pub(crate) fn command() -> Command {
         kodo.get_arguments().filter(|option| option.get_help_heading() == Some(CONNECTION));
     let hidden: Vec<Arg> = connection.map(|option| option.clone().hide(true)).collect();
     // A command's own option takes the place of the global one with the same id.
-    let kodo = kodo.mut_subcommands(|command| match OFFLINE.contains(&command.get_name()) {
-        true => command.args(&hidden),
-        false => command,
+    let kodo = kodo.mut_subcommands(|command| {
+        if OFFLINE.contains(&command.get_name()) { command.args(&hidden) } else { command }
     });
     kodo.help_template(format!("{{about}}\n\n{{usage-heading}} {{usage}}\n{}\nOptions:\n{{options}}{{after-help}}", overview()))
         .after_help(format!("In a cluster's directory, commands need no options. `kodo COMMAND --help` has the details.\n{EXIT_STATUS}"))

@@ -86,12 +86,13 @@ impl From<&Failure> for Error {
     fn from(failure: &Failure) -> Error {
         match failure {
             Failure::Unreachable(tried) => {
-                let (what, hint) = match failure.is_wrong_authority() {
-                    true => ("no trusted node answered", "--ca with the cluster's authority.crt"),
-                    false => ("no node answered", NOBODY_ANSWERS),
+                let (what, hint) = if failure.is_wrong_authority() {
+                    ("no trusted node answered", "--ca with the cluster's authority.crt")
+                } else {
+                    ("no node answered", NOBODY_ANSWERS)
                 };
-                let reasons =
-                    String::from_iter(tried.iter().map(|(node, why)| format!("\n  {node}: {why}")));
+                let reasons: String =
+                    tried.iter().map(|(node, why)| format!("\n  {node}: {why}")).collect();
                 Error::unknown(format!("{what}{reasons}")).hint(hint)
             }
             Failure::Refused(node, error) => {

@@ -27,10 +27,7 @@ pub(crate) fn send(client: &Client, order: &Order, message: &str) -> Result<(), 
         text.push_str(&format!("forgotten by: {}\n", done.forgotten_by));
     }
     print(&text)?;
-    match done.kept_on.is_empty() {
-        true => Ok(()),
-        false => print(&await_storage(client, &done.kept_on)),
-    }
+    if done.kept_on.is_empty() { Ok(()) } else { print(&await_storage(client, &done.kept_on)) }
 }
 
 /// Waits briefly until `nodes` have stored the command. Returns a line that reports the result.
@@ -54,15 +51,14 @@ fn kept<'a>(status: &Status, nodes: &'a [String]) -> Vec<&'a String> {
 
 fn words(nodes: &[String], kept: &[&String]) -> String {
     let late = nodes.iter().filter(|node| !kept.contains(node)).join(", ");
-    let late = match late.is_empty() {
-        true => late,
-        false => format!("not confirmed yet on {late}: see `kodo status`"),
+    let late = if late.is_empty() {
+        late
+    } else {
+        format!("not confirmed yet on {late}: see `kodo status`")
     };
     let kept = kept.iter().join(", ");
-    let kept = match kept.is_empty() {
-        true => kept,
-        false => format!("kept through a loss of all power on {kept}"),
-    };
+    let kept =
+        if kept.is_empty() { kept } else { format!("kept through a loss of all power on {kept}") };
     let parts = [kept, late];
     parts.iter().filter(|part| !part.is_empty()).join("; ") + "\n"
 }

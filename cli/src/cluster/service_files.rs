@@ -180,13 +180,14 @@ impl ServiceFiles {
     /// compared.
     pub(crate) fn not_compared(&self, nodes: &Nodes) -> String {
         let names: Vec<&String> = self.0.keys().collect();
-        match nodes.share_updates() || names.is_empty() {
-            true => String::new(),
-            false => format!(
+        if nodes.share_updates() || names.is_empty() {
+            String::new()
+        } else {
+            format!(
                 "The `files` of {} were not compared: nodes of an earlier release have them from \
                  their images. If they changed, build an image and install it with `kodo update`.\n",
                 and(&names)
-            ),
+            )
         }
     }
 }

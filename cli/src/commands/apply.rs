@@ -232,7 +232,7 @@ fn change(
     if !differs && !retries_write {
         say("Every node runs this file already: nothing to do.\n");
         say(&served.not_compared(nodes));
-        let statuses = Vec::from_iter(statuses.into_iter().cloned());
+        let statuses: Vec<_> = statuses.into_iter().cloned().collect();
         if mode == Mode::Apply
             && let Some(why) = cluster
                 .services
@@ -275,13 +275,14 @@ fn change(
     }
     let leaves = |state| (mode != Mode::Step).then(|| interrupt::leaves(state));
     leaves("Nothing was applied. A node that is trying the change undoes it within a minute.");
-    let step = match same_file {
-        true => Step::Serve,
-        false => Step::Stage,
-    };
-    let restarted = Vec::from_iter(cluster.services.iter().filter(|service| {
-        roots::all_deploy(&nodes.found) && changes(&read, &service.name, is_new_version)
-    }));
+    let step = if same_file { Step::Serve } else { Step::Stage };
+    let restarted: Vec<_> = cluster
+        .services
+        .iter()
+        .filter(|service| {
+            roots::all_deploy(&nodes.found) && changes(&read, &service.name, is_new_version)
+        })
+        .collect();
     let delivery = Delivery {
         asked,
         nodes: &nodes.found,
@@ -294,9 +295,10 @@ fn change(
         restarted: &restarted,
     };
     let mut tried = Vec::new();
-    let prepared = match nodes.take_manifests() {
-        true => delivery.prepare(&sealed, &mut tried).map_err(unchanged),
-        false => Ok(()),
+    let prepared = if nodes.take_manifests() {
+        delivery.prepare(&sealed, &mut tried).map_err(unchanged)
+    } else {
+        Ok(())
     };
     let mut filtering =
         nodes.found.iter().filter(|node| cluster.filter.is_some() && node.status.file != hash);
@@ -438,10 +440,7 @@ fn check_missing(
         "`kodo {command}` when they are back; or now with {}: \
          they get it {} when they are back",
         flags.join(" "),
-        match nodes.share_updates() {
-            true => "from the other nodes",
-            false => "when you apply it again",
-        }
+        if nodes.share_updates() { "from the other nodes" } else { "when you apply it again" }
     )))
 }
 
@@ -523,14 +522,12 @@ fn verdicts(nodes: &[Node], sealed: &[u8], step: Step) -> Result<Vec<FileRead>, 
     if refused.is_empty() {
         return Ok(read);
     }
-    refused.push_str(match step == Step::Serve && !read.is_empty() {
-        true => "The others serve the new files. Apply it again.",
-        false => "Nothing was changed anywhere.",
+    refused.push_str(if step == Step::Serve && !read.is_empty() {
+        "The others serve the new files. Apply it again."
+    } else {
+        "Nothing was changed anywhere."
     });
-    Err(match unknown {
-        false => Error::refused(refused),
-        true => Error::unknown(refused),
-    })
+    Err(if unknown { Error::unknown(refused) } else { Error::refused(refused) })
 }
 
 /// Repeats a request while the node reads another file or restarts its API.
@@ -636,7 +633,7 @@ fn await_switch(
         if waiting.is_empty() { Ok(Ok(())) } else { Err(wait::QUIETLY) }
     });
     switched.map_err(|_| {
-        let names = and(&Vec::from_iter(waiting.iter().map(|node| &node.name)));
+        let names = and(&waiting.iter().map(|node| &node.name).collect::<Vec<_>>());
         let dropped = if has_given_up { ", and dropped the staged file" } else { "" };
         Error::unknown(format!("{names} did not switch within {} s{dropped}", patience.as_secs()))
             .hint("kodo status and kodo log on those nodes; apply the file again")
@@ -676,18 +673,18 @@ fn after(file: &Path, stored: &Stored<'_>, step: Option<KeyStep>, nodes: &Nodes)
     };
     if !nodes.missing.is_empty() {
         let missing = and(&nodes.missing);
-        let _ = match shared {
-            true if step.is_some() => {
-                writeln!(
-                    text,
-                    "{missing}: apply {file} again when it is back, before any further step."
-                )
-            }
-            true => writeln!(text, "{missing}: gets it from the others when it is back."),
-            false => writeln!(
+        let _ = if !shared {
+            writeln!(
                 text,
                 "{missing}: comes back with the file of its image; then apply {file} again."
-            ),
+            )
+        } else if step.is_some() {
+            writeln!(
+                text,
+                "{missing}: apply {file} again when it is back, before any further step."
+            )
+        } else {
+            writeln!(text, "{missing}: gets it from the others when it is back.")
         };
     }
     text + match step {

@@ -108,10 +108,14 @@ fn drained_ports(status: &Status, server: &str) -> BTreeSet<String> {
 
 /// Waits until the node's balancers show a drain or its end, and prints the server's states.
 fn confirm(client: &Client, server: &str, drained: bool) -> Result<(), Error> {
-    let is_old = |route: &Balancer, server: &Server| match drained {
-        true if route.proxy => server.state != ServerState::Drained,
-        true => server.state == ServerState::Up,
-        false => server.state == ServerState::Drained,
+    let is_old = |route: &Balancer, server: &Server| {
+        if !drained {
+            server.state == ServerState::Drained
+        } else if route.proxy {
+            server.state != ServerState::Drained
+        } else {
+            server.state == ServerState::Up
+        }
     };
     let status = client.watch(PATIENCE, |status| {
         let status = status.ok_or("no node answers")?;

@@ -62,12 +62,13 @@ fn machine(text: &str) -> Result<(String, String), String> {
 /// When the build has none.
 pub(crate) fn network_files(build: &Path) -> Result<PathBuf, String> {
     let files = build.join("network");
-    match files.join(UEFI).exists() {
-        true => Ok(files),
-        false => Err(format!(
+    if files.join(UEFI).exists() {
+        Ok(files)
+    } else {
+        Err(format!(
             "{} has no files for network boot: `kodo image --cluster FILE --out DIR` writes them",
             build.display()
-        )),
+        ))
     }
 }
 
@@ -148,7 +149,10 @@ mod tests {
         assert_eq!(configured("", &boot).anonymous, ["node2"]);
         let named = configured("--machine node2=52:54:00:00:02:0B", &boot);
         assert!(!named.answers_everyone());
-        assert_eq!(Vec::from_iter(named.names.keys()), ["52:54:00:00:01:0a", "52:54:00:00:02:0b"]);
+        assert_eq!(
+            named.names.keys().collect::<Vec<_>>(),
+            ["52:54:00:00:01:0a", "52:54:00:00:02:0b"]
+        );
         let options = "--machine node2=52:54:00:00:02:0b --any-machine";
         assert!(configured(options, &boot).answers_everyone());
         assert!(configured("", &Value::Null).answers_everyone());

@@ -65,9 +65,10 @@ pub(crate) fn run(asked: &Cable) -> Result<u8, Error> {
     let handshake = link.device().handshake();
     let line = (device, asked.baud);
     let report = Report::new(line, &trial, took, handshake, cluster.as_ref());
-    print(&match asked.json {
-        true => serde_json::to_string_pretty(&report).unwrap_or_default() + "\n",
-        false => report.text(),
+    print(&if asked.json {
+        serde_json::to_string_pretty(&report).unwrap_or_default() + "\n"
+    } else {
+        report.text()
     })?;
     Ok(report.exit_code())
 }
@@ -139,10 +140,7 @@ fn await_line(
     link: &Link<SerialLine>,
     pause: Duration,
 ) -> kodo_sys::Result<()> {
-    let interest = match link.is_waiting() {
-        true => Interest::ReadWrite,
-        false => Interest::Read,
-    };
+    let interest = if link.is_waiting() { Interest::ReadWrite } else { Interest::Read };
     poller.modify(link.device(), 0, interest)?;
     poller.wait(ready, Some(pause))
 }

@@ -233,11 +233,10 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
         .or_else(|why| if why.kind() == io::ErrorKind::BrokenPipe { Ok(()) } else { Err(why) });
     let end = end.map_err(|error| error.followed_by(summary.text()))?;
     flushed.map_err(|why| Error::refused(format!("cannot write the capture: {why}")))?;
-    match asked.json {
-        true => {
-            print(&(text::json(&Summary { end: Some(end), ..summary }) + "\n"))?;
-        }
-        false => eprintln!("{}; {end}", summary.text()),
+    if asked.json {
+        print(&(text::json(&Summary { end: Some(end), ..summary }) + "\n"))?;
+    } else {
+        eprintln!("{}; {end}", summary.text());
     }
     Ok(())
 }

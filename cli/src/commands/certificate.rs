@@ -38,8 +38,8 @@ pub(crate) fn run(asked: Arguments, client: &Client) -> Result<(), Error> {
     let Some(Action::Renew { proxy }) = asked.action else { return print(&show(&status)) };
     let before = status.acme.iter().find(|certificate| certificate.proxy == proxy);
     let (Some(before), Ok(name)) = (before, proxy.as_str().try_into()) else {
-        let known =
-            Vec::from_iter(status.acme.iter().map(|certificate| certificate.proxy.as_str()));
+        let known: Vec<_> =
+            status.acme.iter().map(|certificate| certificate.proxy.as_str()).collect();
         let hint = if known.is_empty() {
             "none has".to_owned()
         } else {

@@ -138,7 +138,7 @@ impl Merged {
 /// Queries the status of all named nodes. Returns those that answer, active nodes first, and an
 /// error that names the others, if any.
 fn find(access: &Access) -> Result<(Vec<Node>, Option<Error>), Error> {
-    let clients = Vec::from_iter(access.each()?.map(|(client, _)| client));
+    let clients: Vec<_> = access.each()?.map(|(client, _)| client).collect();
     let (nodes, silent) = answers(ask_all(&clients, |client| {
         Ok(Node { client: client.clone(), status: client.status()? })
     }))?;
@@ -182,8 +182,8 @@ fn list(nodes: &[Node], selection: &Selection) -> Result<Merged, Error> {
         })
     };
     std::thread::scope(|scope| {
-        let threads =
-            Vec::from_iter(nodes.iter().enumerate().map(|node| scope.spawn(move || read(node))));
+        let threads: Vec<_> =
+            nodes.iter().enumerate().map(|node| scope.spawn(move || read(node))).collect();
         threads.into_iter().try_for_each(|thread| {
             thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
         })
@@ -223,7 +223,7 @@ fn owners(node: &Node) -> BTreeMap<u32, String> {
 /// Prints the connections as a table, or as one JSON object per line.
 fn show(nodes: &[Node], merged: &Merged, json: bool) -> io::Result<()> {
     let mut out = BufWriter::new(io::stdout().lock());
-    let owners = Vec::from_iter(nodes.iter().map(owners));
+    let owners: Vec<_> = nodes.iter().map(owners).collect();
     if !json && !merged.0.is_empty() {
         writeln!(
             out,
@@ -293,12 +293,12 @@ fn delete(asked: &Arguments, nodes: &[Node], selection: &Selection) -> Result<()
                 Ok(())
             },
         )?;
-        say(&match asked.json {
-            true => format!("{}\n", serde_json::json!({"node": node, "deleted": count})),
-            false if count == 0 => format!(
-                "{node}: no such flow; sockets and balanced connections are never deleted\n"
-            ),
-            false => format!("{node}: {count} deleted\n"),
+        say(&if asked.json {
+            format!("{}\n", serde_json::json!({"node": node, "deleted": count}))
+        } else if count == 0 {
+            format!("{node}: no such flow; sockets and balanced connections are never deleted\n")
+        } else {
+            format!("{node}: {count} deleted\n")
         });
     }
     Ok(())
@@ -349,6 +349,6 @@ mod tests {
             (flow("10.1.0.21:53", "answered"), vec![0, 1]),
             (flow("10.1.0.22:53", "answered"), vec![2]),
         ];
-        assert_eq!(Vec::from_iter(merged.all()), expected);
+        assert_eq!(merged.all().collect::<Vec<_>>(), expected);
     }
 }

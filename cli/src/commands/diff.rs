@@ -46,15 +46,18 @@ pub(crate) fn run(asked: &Diff, access: &Access) -> Result<u8, Error> {
 
 /// Prints the differences, and returns whether there are any. Fails if running nodes could not switch.
 fn of_files(old_path: &Path, new_path: &Path, asked: &Diff) -> Result<bool, Error> {
-    let load = |path| match asked.without_secrets {
-        true => load_without_secrets(path, Needed::Files).map(|(cluster, ..)| cluster),
-        false => loaded_with(path, Needed::Files).map_err(Error::invalid_file),
+    let load = |path| {
+        if asked.without_secrets {
+            load_without_secrets(path, Needed::Files).map(|(cluster, ..)| cluster)
+        } else {
+            loaded_with(path, Needed::Files).map_err(Error::invalid_file)
+        }
     };
     let old = load(old_path)?;
     let new = load(new_path)?;
     eprint!("{}", warnings(new_path, &new));
     let changes = new.changes(&old);
-    let mut lines = Vec::from_iter(changes.iter().map(Change::to_string));
+    let mut lines: Vec<_> = changes.iter().map(Change::to_string).collect();
     if asked.without_secrets {
         eprintln!("Not compared: the secrets, and the files of services.");
     } else {

@@ -7,7 +7,7 @@ mod report;
 mod steps;
 
 use std::fs::File;
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::Write as _;
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::{Duration, SystemTime};
@@ -26,7 +26,7 @@ use crate::cluster::order;
 use crate::error::Error;
 use crate::interrupt::catch_interrupt;
 use crate::local::cluster_file::{DEFAULT_FILE, loaded};
-use crate::output::terminal::{agrees, print};
+use crate::output::terminal::{ask_to_begin, print};
 use crate::output::text::time_of_day;
 
 /// The interval of the attempts at each VIP, for up to four of them.
@@ -96,7 +96,7 @@ fn find(asked: &Options, cluster: &Cluster, access: &Access) -> Result<Vec<Node>
     let nodes = nodes::find(cluster, access.places(cluster)?, &login)?;
     if !nodes.missing.is_empty() {
         let missing = nodes.missing.join(", ");
-        let silent = String::from_iter(nodes.silent.iter().map(|why| format!("  {why}\n")));
+        let silent: String = nodes.silent.iter().map(|why| format!("  {why}\n")).collect();
         return Err(Error::unknown(format!(
             "nothing was tested: no answer from {missing}\n{silent}  "
         ))
@@ -202,13 +202,7 @@ fn confirm(asked: &Options, cluster: &Cluster) -> Result<(), Error> {
         "This moves all groups of {}, kills their services, and crashes each node three times.\nClients lose their connections. Begin?",
         cluster.name
     );
-    match asked.yes {
-        false if !io::stdin().is_terminal() => {
-            Err(Error::usage("drill all needs --yes when there is no terminal"))
-        }
-        false if !agrees(&question) => Err(Error::refused("nothing was tested")),
-        _ => Ok(()),
-    }
+    if asked.yes { Ok(()) } else { ask_to_begin("drill all", &question, "nothing was tested") }
 }
 
 pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
@@ -268,7 +262,7 @@ fn run_all(asked: &Options, access: &Access) -> Result<(), Error> {
         kodo_config::time::Show(asked.start_time)
     ));
     let tested = steps::run_all(&mut bench).and_then(|()| by_hand::run_all(&mut bench));
-    let failures = Vec::from_iter(tested.err().into_iter().chain(bench.restore().err()));
+    let failures: Vec<_> = tested.err().into_iter().chain(bench.restore().err()).collect();
     bench.say(&bench.report.untested_text());
     let mut report = bench.report;
     report.passed = failures.is_empty();
@@ -276,9 +270,10 @@ fn run_all(asked: &Options, access: &Access) -> Result<(), Error> {
     file.write_all(report.text().as_bytes()).map_err(unwritten)?;
     let verdict =
         if report.passed { "PASSED, and the groups are where they were" } else { "FAILED" };
-    print(&match asked.json {
-        true => format!("{:#}\n", serde_json::json!(report)),
-        false => format!("\n{verdict}. The report is {}.\n", path.display()),
+    print(&if asked.json {
+        format!("{:#}\n", serde_json::json!(report))
+    } else {
+        format!("\n{verdict}. The report is {}.\n", path.display())
     })?;
     report.failure.map_or(Ok(()), |why| Err(Error::refused(why)))
 }

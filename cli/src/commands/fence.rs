@@ -107,10 +107,7 @@ fn confirm(node: &str) -> Result<(), Error> {
         "{node} loses its power at once, and what it serves stops without warning.\n\
          For a graceful shutdown use `kodo halt`. Power it off?"
     );
-    match agrees(&question) {
-        true => Ok(()),
-        false => Err(Error::refused("nothing was changed")),
-    }
+    if agrees(&question) { Ok(()) } else { Err(Error::refused("nothing was changed")) }
 }
 
 /// Prints the power state, and whether each BMC would obey a command.

@@ -13,9 +13,12 @@ use crate::output::text::{endpoint, time_of_day};
 const RECENT: usize = 15;
 
 pub(crate) fn run(drops: bool, json: bool, access: &Access) -> Result<(), Error> {
-    on_each(access, |node, named| match json {
-        true => print(&format!("{:#}\n", node.get::<serde_json::Value>(kodo_api::FILTER)?)),
-        false => print(&show(named, &node.get(kodo_api::FILTER)?, drops)),
+    on_each(access, |node, named| {
+        if json {
+            print(&format!("{:#}\n", node.get::<serde_json::Value>(kodo_api::FILTER)?))
+        } else {
+            print(&show(named, &node.get(kodo_api::FILTER)?, drops))
+        }
     })
 }
 

@@ -82,7 +82,7 @@ pub(crate) fn run(asked: &Import) -> Result<(), String> {
         let beside = asked.output.as_deref().unwrap_or(Path::new("cluster.toml"));
         eprint!(
             "{}",
-            secret_files::ignore(beside, &Vec::from_iter(keys.map(|file| file.path.clone())))
+            secret_files::ignore(beside, &keys.map(|file| file.path.clone()).collect::<Vec<_>>())
         );
     }
     let Some(output) = &asked.output else {

@@ -160,14 +160,12 @@ fn example(name: &str, path: &Path) -> Result<String, String> {
         format!(" --cluster {}", path.display())
     };
     let out = if path.ends_with(DEFAULT_FILE) { "" } else { " --out DIR" };
-    let certificates = match text.contains(TLS) {
-        true => format!("  kodo keygen --tls{option}\n"),
-        false => String::new(),
-    };
+    let certificates =
+        if text.contains(TLS) { format!("  kodo keygen --tls{option}\n") } else { String::new() };
     let secret = files.iter().filter(|file| file.mode == SECRET_MODE);
     let ignored = secret_files::ignore(
         path,
-        &Vec::from_iter(secret.map(|file| secret_files::name(&file.path))),
+        &secret.map(|file| secret_files::name(&file.path)).collect::<Vec<_>>(),
     );
     let secrets = files[1..]
         .iter()

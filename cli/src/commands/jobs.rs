@@ -25,7 +25,7 @@ pub(crate) fn run(json: bool, access: &Access) -> Result<(), Error> {
             value["node"] = node.as_str().into();
             value
         };
-        print(&format!("{:#}\n", serde_json::Value::from_iter(jobs.iter().map(with_node))))?;
+        print(&format!("{:#}\n", jobs.iter().map(with_node).collect::<serde_json::Value>()))?;
     } else if !jobs.is_empty() {
         let head = ["JOB", "NODE", "NEXT", "LAST RESULT"].map(str::to_owned).into();
         print(&table([head].into_iter().chain(jobs.iter().map(|(node, job)| row(node, job)))))?;

@@ -56,7 +56,7 @@ fn certificates(file: &Path) -> Result<(), Error> {
     let directory = cluster.admin.iter().map(|admin| &admin.tls.directory);
     say(&secret_files::ignore(
         file,
-        &Vec::from_iter(directory.chain(cluster.secret_paths()).cloned()),
+        &directory.chain(cluster.secret_paths()).cloned().collect::<Vec<_>>(),
     ));
     say(&match certificates.mode() {
         TlsMode::Off => "Set in `[admin]`: tls = \"required\". For a running cluster, apply \

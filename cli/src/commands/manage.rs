@@ -8,9 +8,10 @@ use crate::error::Error;
 
 /// Runs `kodo manage` if `on` is set, and otherwise `kodo unmanage`.
 pub(crate) fn run(group: String, on: bool, access: &Access) -> Result<(), Error> {
-    let message = match on {
-        true => format!("{group} is managed again"),
-        false => format!("{group} is unmanaged: it is only monitored"),
+    let message = if on {
+        format!("{group} is managed again")
+    } else {
+        format!("{group} is unmanaged: it is only monitored")
     };
     order::send(&access.any()?, &Order::Manage { group, on }, &message)
 }

@@ -14,9 +14,12 @@ const ADDRESSES: usize = 8;
 const NEIGHBOURS: usize = 40;
 
 pub(crate) fn run(json: bool, access: &Access) -> Result<(), Error> {
-    on_each(access, |node, named| match json {
-        true => print(&format!("{:#}\n", node.get::<serde_json::Value>(kodo_api::NET)?)),
-        false => print(&show(named, &node.get(kodo_api::NET)?)),
+    on_each(access, |node, named| {
+        if json {
+            print(&format!("{:#}\n", node.get::<serde_json::Value>(kodo_api::NET)?))
+        } else {
+            print(&show(named, &node.get(kodo_api::NET)?))
+        }
     })
 }
 
@@ -100,7 +103,7 @@ fn queues(links: &[NetLink]) -> String {
     });
     let head = ["name", "queues", "ring", "interrupts on processors", "packets are handled"]
         .map(str::to_owned);
-    let rows = Vec::from_iter([head.to_vec()].into_iter().chain(rows));
+    let rows: Vec<_> = [head.to_vec()].into_iter().chain(rows).collect();
     if rows.len() == 1 { String::new() } else { format!("\nQUEUES\n{}", table(rows.into_iter())) }
 }
 

@@ -68,8 +68,10 @@ fn show(before: &Processes, now: &Processes, status: &Status, machine: &Machine)
         .iter()
         .filter_map(|process| Some((process.service.as_ref()?, process)))
         .into_group_map();
-    let services = Vec::from_iter(services.iter().sorted_by_key(|(name, _)| **name).map(
-        |(name, processes)| {
+    let services: Vec<_> = services
+        .iter()
+        .sorted_by_key(|(name, _)| **name)
+        .map(|(name, processes)| {
             let member = status
                 .groups
                 .iter()
@@ -87,8 +89,8 @@ fn show(before: &Processes, now: &Processes, status: &Status, machine: &Machine)
                 },
                 processes.len().to_string(),
             ]
-        },
-    ));
+        })
+        .collect();
     if !services.is_empty() {
         text += &table([cells("SERVICE STATE CPU MEMORY PROCESSES")].into_iter().chain(services));
         text += "\n";

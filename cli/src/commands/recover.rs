@@ -28,9 +28,10 @@ pub(crate) fn run(image: &Path, directory: &Path) -> Result<(), Error> {
     DirBuilder::new().mode(0o700).create(directory).map_err(|why| unwritten(directory, why))?;
     for (named, text) in found.into_inner() {
         // A path that leads out of the cluster file's directory stays inside this one.
-        let inside = PathBuf::from_iter(
-            Path::new(&named).components().filter(|part| matches!(part, Component::Normal(_))),
-        );
+        let inside: PathBuf = Path::new(&named)
+            .components()
+            .filter(|part| matches!(part, Component::Normal(_)))
+            .collect();
         let path = directory.join(&inside);
         fs::create_dir_all(path.with_file_name(""))
             .and_then(|()| create(&path, &text))

@@ -3,7 +3,6 @@
 //! Owns the order of the steps. The files that the nodes run show which are done, so the same command
 //! finishes an interrupted one.
 
-use std::io::IsTerminal as _;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
@@ -24,7 +23,7 @@ use crate::commands::update::{self, Update};
 use crate::error::Error;
 use crate::local::api_certificates::Certificates;
 use crate::local::cluster_file::loaded_with;
-use crate::output::terminal::{agrees, say};
+use crate::output::terminal::{ask_to_begin, say};
 use crate::wait;
 
 /// Time for a node to join or leave.
@@ -95,9 +94,10 @@ fn with_rule(text: &str, rule: &str) -> Option<String> {
     let begins = |line: &str, word| line.replace([' ', '\t', '\u{feff}'], "").starts_with(word);
     let line =
         lines.iter_mut().find(|line| begins(line, "[cluster]") || begins(line, "cluster={"))?;
-    *line = match begins(line, "[") {
-        true => format!("{line}\nresizing = \"{rule}\""),
-        false => line.replacen('{', &format!("{{ resizing = \"{rule}\","), 1),
+    *line = if begins(line, "[") {
+        format!("{line}\nresizing = \"{rule}\"")
+    } else {
+        line.replacen('{', &format!("{{ resizing = \"{rule}\","), 1)
     };
     Some(lines.join("\n") + "\n")
 }
@@ -208,22 +208,20 @@ impl Change<'_> {
                 ));
             }
         }
-        let others = and(&Vec::from_iter(nodes.found.iter().map(|node| &node.name)));
-        say(&match grows {
-            true => format!(
+        let others = and(&nodes.found.iter().map(|node| &node.name).collect::<Vec<_>>());
+        say(&if grows {
+            format!(
                 "This adds {last}: {others} reboot into a new image in turn, you boot {last} from it, and it joins.\n"
-            ),
-            false => format!(
+            )
+        } else {
+            format!(
                 "This removes {last}: it hands over its groups and powers off, and {others} reboot into a new image in turn.\n"
-            ),
+            )
         });
-        match self.asked.yes {
-            false if !std::io::stdin().is_terminal() => {
-                Err(Error::usage("resize needs --yes when there is no terminal"))
-            }
-            false if !agrees("Begin?") => Err(Error::refused("nothing was changed")),
-            _ => Ok(nodes),
+        if !self.asked.yes {
+            ask_to_begin("resize", "Begin?", "nothing was changed")?;
         }
+        Ok(nodes)
     }
 
     /// Builds an image from `file`, and returns its path.
@@ -285,9 +283,12 @@ impl Change<'_> {
                 self.last
             ));
             self.install(&image)?;
-            self.await_last(INSTALL, |last| match self.between.is_on(last) {
-                true => (!last.status.reachable).then(|| Defect::NoNetwork.to_string()),
-                false => Some(format!("it did not boot from {}", image.display())),
+            self.await_last(INSTALL, |last| {
+                if self.between.is_on(last) {
+                    (!last.status.reachable).then(|| Defect::NoNetwork.to_string())
+                } else {
+                    Some(format!("it did not boot from {}", image.display()))
+                }
             })?;
         }
         // The new node fetches it from the others.

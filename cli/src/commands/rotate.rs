@@ -10,7 +10,6 @@ mod secrets;
 mod witness;
 
 use std::fs::File;
-use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
 use clap::Args;
@@ -32,7 +31,7 @@ use crate::commands::{apply, certificate};
 use crate::error::Error;
 use crate::local::api_certificates::Certificates;
 use crate::local::cluster_file::{DEFAULT_FILE, loaded_with};
-use crate::output::terminal::{agrees, say};
+use crate::output::terminal::{ask_to_begin, say};
 
 /// Arguments of `kodo rotate`.
 #[derive(Debug, Args)]
@@ -167,9 +166,12 @@ impl Rotation<'_> {
         let witness = self.cluster.witness.as_ref().map(|_| "the witness's key");
         let acme =
             self.cluster.acme.as_ref().map(|_| "the keys of the ACME account and its certificates");
-        and(&Vec::from_iter(
-            ["the cluster key"].into_iter().chain(authority).chain(witness).chain(acme),
-        ))
+        and(&["the cluster key"]
+            .into_iter()
+            .chain(authority)
+            .chain(witness)
+            .chain(acme)
+            .collect::<Vec<_>>())
     }
 
     /// Waits until each node has its ACME certificates again. The nodes replace the ACME keys by
@@ -179,7 +181,9 @@ impl Rotation<'_> {
             return Ok(());
         }
         for Node { status, client, .. } in &self.members(&self.login()?)?.found {
-            certificate::wait(client, &Vec::from_iter(&status.acme), |now| now.serial.is_some())?;
+            certificate::wait(client, &status.acme.iter().collect::<Vec<_>>(), |now| {
+                now.serial.is_some()
+            })?;
         }
         Ok(())
     }
@@ -298,13 +302,10 @@ impl Rotation<'_> {
         if self.certificates.is_some() && self.own_authority().is_none() {
             say("The API's certificates are NOT replaced: their authority's key is not here.\n");
         }
-        match self.asked.yes {
-            false if !std::io::stdin().is_terminal() => {
-                Err(Error::usage("rotate needs --yes when there is no terminal"))
-            }
-            false if !agrees("Begin?") => Err(Error::refused("nothing was changed")),
-            _ => Ok(()),
+        if !self.asked.yes {
+            ask_to_begin("rotate", "Begin?", "nothing was changed")?;
         }
+        Ok(())
     }
 
     /// Writes the operator's files for one step, and brings the nodes or the witness to that state.

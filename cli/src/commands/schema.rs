@@ -61,7 +61,7 @@ fn add(table: &mut Value, key: &Key) {
     };
     let mut own = match &key.forms[..] {
         [only] => form(only),
-        several => json!({"anyOf": Vec::from_iter(several.iter().map(form))}),
+        several => json!({"anyOf": several.iter().map(form).collect::<Vec<_>>()}),
     };
     own["description"] = description(key).into();
     // A key with a default is required only beside some others.

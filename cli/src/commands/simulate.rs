@@ -128,9 +128,10 @@ For each node, `--why` prints why the group cannot run there, or else the node's
 locations, colocations and stickiness.";
 
 pub(crate) fn run(asked: &Simulate, access: &Access) -> Result<(), Error> {
-    let status = match asked.is_of_running() {
-        true => Some(access.with_file(&asked.file).any()?.status()?),
-        false => None,
+    let status = if asked.is_of_running() {
+        Some(access.with_file(&asked.file).any()?.status()?)
+    } else {
+        None
     };
     let cluster = loaded(&asked.file).map_err(Error::invalid_file)?;
     print(&render_prediction(&cluster, status.as_ref(), asked, &loaded).map_err(Error::refused)?)
@@ -161,7 +162,7 @@ pub(crate) fn render_prediction(
     reasons(&mut text, &future, &start.why)?;
     for (event, value) in &asked.events {
         let _ = writeln!(text, "\n{}", format!("{} {value}", event.name()).trim_end());
-        let mut lines = Vec::from_iter(future.happen(*event, value)?);
+        let mut lines: Vec<_> = future.happen(*event, value)?.into_iter().collect();
         if *event == Event::Apply {
             let new = load(Path::new(value))?;
             match future.apply(&file, &new) {

@@ -50,9 +50,10 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<u8, Error> {
     // A refusal says nothing about the cluster's health.
     let (client, status) =
         read(access)?.map_err(|failure| Error::from(failure).with_kind(Kind::Unknown))?;
-    print(&match asked.json {
-        true => serde_json::to_string_pretty(&status).unwrap_or_default() + "\n",
-        false => render(&status, &client, asked),
+    print(&if asked.json {
+        serde_json::to_string_pretty(&status).unwrap_or_default() + "\n"
+    } else {
+        render(&status, &client, asked)
     })?;
     Ok(match status.health {
         Health::Healthy => DONE,

@@ -71,8 +71,8 @@ fn describe(failover: &Failover) -> String {
 
 /// Formats the latest unplanned reboots, one on each line.
 fn reboots(events: &[Event]) -> String {
-    let all =
-        Vec::from_iter(events.iter().filter(|event| event.kind == EventKind::UnplannedReboot));
+    let all: Vec<_> =
+        events.iter().filter(|event| event.kind == EventKind::UnplannedReboot).collect();
     let mut text = String::from(if all.is_empty() { "" } else { "\n" });
     for event in &all[all.len().saturating_sub(REBOOTS)..] {
         let _ = writeln!(

@@ -66,13 +66,16 @@ pub(crate) fn run(asked: &Update, access: &Access) -> Result<(), Error> {
     let targets = access.targets()?;
     let login = access.login()?;
     let is_ordered = !access.node.is_empty();
-    let mut nodes = Vec::from_iter(targets.iter().map(|Target { addresses, .. }| {
-        let is_settled = is_ordered && addresses.len() == 1;
-        match (!is_settled).then(|| Client::new(addresses.clone(), &login).locate()) {
-            Some(Ok((address, status))) => (address, report::held(&status).count()),
-            _ => (addresses[0].clone(), 0),
-        }
-    }));
+    let mut nodes: Vec<_> = targets
+        .iter()
+        .map(|Target { addresses, .. }| {
+            let is_settled = is_ordered && addresses.len() == 1;
+            match (!is_settled).then(|| Client::new(addresses.clone(), &login).locate()) {
+                Some(Ok((address, status))) => (address, report::held(&status).count()),
+                _ => (addresses[0].clone(), 0),
+            }
+        })
+        .collect();
     if !is_ordered {
         nodes.sort_by_key(|(_, groups)| *groups);
     }
@@ -244,11 +247,13 @@ impl Upgrade<'_> {
             };
             say(&format!("note: the image replaces {deploy} by its own\n"));
             let is_older = by_older || written.is_some_and(|written| written.as_secs() < time);
-            let is_accepted = asked.replace_deploys
-                || match std::io::stdin().is_terminal() {
-                    true => agrees("Replace it?"),
-                    false => !is_older,
-                };
+            let is_accepted = if asked.replace_deploys {
+                true
+            } else if std::io::stdin().is_terminal() {
+                agrees("Replace it?")
+            } else {
+                !is_older
+            };
             if !is_accepted {
                 return Err(Error::refused(format!("{name} could go back to an older version, so nothing was changed"))
                     .hint("build the image from the current files, for old packages with --lock; or add --replace-deploys"));
@@ -258,7 +263,7 @@ impl Upgrade<'_> {
     }
 
     fn overridden(&self, peers: &[Peer], is_installed: bool) -> String {
-        let statuses = Vec::from_iter(peers.iter().filter_map(|peer| peer.status.as_ref()));
+        let statuses: Vec<_> = peers.iter().filter_map(|peer| peer.status.as_ref()).collect();
         let configuration = self.image.configuration.as_ref();
         configuration.map_or(String::new(), |own| own.overridden(&statuses, is_installed))
     }

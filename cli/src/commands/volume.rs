@@ -130,11 +130,10 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
     found.sort_by_key(|one| one.volume.mounted);
     let last = &found[found.len() - 1..];
     let node = &last[0].node;
-    let grows = match last[0].volume.mounted {
-        true => "it grows",
-        false => {
-            "the file system grows when its group next starts (after failures: `kodo cleanup GROUP`)"
-        }
+    let grows = if last[0].volume.mounted {
+        "it grows"
+    } else {
+        "the file system grows when its group next starts (after failures: `kodo cleanup GROUP`)"
     };
     let (concerned, said) = match action {
         VolumeAction::Compare => (last, "the replicas are being compared"),

@@ -123,9 +123,10 @@ impl<'a> Certificates<'a> {
 
     /// Renews the certificates of kodo's own authority that end soon.
     pub(crate) fn renew(&self) -> Result<String, Error> {
-        match self.mode() != TlsMode::Off && self.can_issue() {
-            true => self.issue(false),
-            false => Ok(String::new()),
+        if self.mode() != TlsMode::Off && self.can_issue() {
+            self.issue(false)
+        } else {
+            Ok(String::new())
         }
     }
 
@@ -178,12 +179,13 @@ impl<'a> Certificates<'a> {
             }
             let pem = certificate(node, &issuer).map_err(failed)?;
             if !is_valid(&Identity::read(&pem)?, &trusted, &names(node)) {
-                report += &match trusted.is_empty() {
-                    true => format!("Wrote {}, for clients.\n", self.authority().display()),
-                    false => format!(
+                report += &if trusted.is_empty() {
+                    format!("Wrote {}, for clients.\n", self.authority().display())
+                } else {
+                    format!(
                         "Extended {} to new names or networks: give clients a new copy.\n",
                         self.authority().display()
-                    ),
+                    )
                 };
                 trusted = own.self_signed(&key).map_err(failed)?.pem() + others.trim_start();
                 replace(&self.authority(), &trusted, PUBLIC_MODE)?;

@@ -46,7 +46,7 @@ pub(crate) fn warnings(path: &Path, cluster: &Cluster) -> String {
     let warnings = cluster.notes.iter().filter(|note| note.severity == Severity::Warning);
     let lines =
         warnings.filter_map(|warning| Some(format!("{}\n", warning.to_string().lines().next()?)));
-    match String::from_iter(lines) {
+    match lines.collect::<String>() {
         none if none.is_empty() => none,
         lines => format!("{lines}`kodo check {}` explains each warning.\n", path.display()),
     }

@@ -50,9 +50,10 @@ pub(crate) fn show(status: &Status) -> String {
     }
     let alive = status.nodes.iter().filter(|node| node.role != ClusterRole::Dead);
     for (node, table) in alive.filter_map(|node| Some((&node.name, node.table?))) {
-        let _ = match table.complete {
-            true => writeln!(out, "  {node} knows {} connections", table.connections),
-            false => writeln!(out, "  {node} LACKS THE CONNECTION TABLE"),
+        let _ = if table.complete {
+            writeln!(out, "  {node} knows {} connections", table.connections)
+        } else {
+            writeln!(out, "  {node} LACKS THE CONNECTION TABLE")
         };
     }
     out

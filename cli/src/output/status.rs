@@ -214,29 +214,29 @@ fn group_row(status: &Status, group: &Group, addresses: String) -> Vec<String> {
         GroupState::Blocked => "BLOCKED",
         GroupState::Unknown => "UNKNOWN",
     };
-    let members = match here {
-        true => {
-            let member = |member: &kodo_api::Member| match member.state {
-                GroupState::Started => member.name.clone(),
-                other => format!("{} {}", member.name, state(other)),
-            };
-            group.members.iter().map(member).join(", ")
-        }
-        false if group.state == GroupState::Blocked => format!("BLOCKED on {}", status.node),
-        false => String::new(),
+    let members = if here {
+        let member = |member: &kodo_api::Member| match member.state {
+            GroupState::Started => member.name.clone(),
+            other => format!("{} {}", member.name, state(other)),
+        };
+        group.members.iter().map(member).join(", ")
+    } else if group.state == GroupState::Blocked {
+        format!("BLOCKED on {}", status.node)
+    } else {
+        String::new()
     };
     let mut remarks = Vec::new();
     if let Some(clone) = &group.promotes {
         // If no instance reports a score, the zeros would tell nothing.
         let told = group.promotion.iter().any(|fit| fit.score != 0);
-        let mut fit = group.promotion.iter().map(|fit| match told {
-            true => format!("{} ({})", fit.node, fit.score),
-            false => fit.node.clone(),
+        let mut fit = group.promotion.iter().map(|fit| {
+            if told { format!("{} ({})", fit.node, fit.score) } else { fit.node.clone() }
         });
         let fit = fit.join(", ");
-        remarks.push(match fit.is_empty() {
-            true => format!("NO INSTANCE of {clone} is ready"),
-            false => format!("{clone} is ready on {fit}"),
+        remarks.push(if fit.is_empty() {
+            format!("NO INSTANCE of {clone} is ready")
+        } else {
+            format!("{clone} is ready on {fit}")
         });
     }
     if let Some(first) = &group.waits_for {
@@ -253,9 +253,10 @@ fn group_row(status: &Status, group: &Group, addresses: String) -> Vec<String> {
             remarks.push(format!("BANNED from {}", facts.banned.join(", ")));
         }
         if let Some(wish) = &facts.prefer {
-            remarks.push(match wish.once && !wish.pending {
-                true => format!("moved to {} once", wish.node),
-                false => format!("preferred on {} (operator)", wish.node),
+            remarks.push(if wish.once && !wish.pending {
+                format!("moved to {} once", wish.node)
+            } else {
+                format!("preferred on {} (operator)", wish.node)
             });
         }
     }

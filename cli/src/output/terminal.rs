@@ -36,6 +36,14 @@ pub(crate) fn confirm(question: &str) -> Result<(), Error> {
     Err(Error::usage("nothing was done; --yes confirms it"))
 }
 
+/// Asks whether `command` should begin. `refusal` is the error's text if the answer is no.
+pub(crate) fn ask_to_begin(command: &str, question: &str, refusal: &str) -> Result<(), Error> {
+    if !io::stdin().is_terminal() {
+        return Err(Error::usage(format!("{command} needs --yes when there is no terminal")));
+    }
+    if agrees(question) { Ok(()) } else { Err(Error::refused(refusal)) }
+}
+
 /// Progress on standard error: on a terminal one line that changes, elsewhere a line for each
 /// change. Later output begins on a new line.
 pub(crate) struct Progress {
@@ -52,10 +60,12 @@ impl Progress {
     pub(crate) fn say(&mut self, what: &str, spent: Duration) {
         let mut err = io::stderr().lock();
         // Progress is optional, so a failed write does not matter.
-        let _ = match self.terminal {
-            true => write!(err, "\r{what} ({} s)\x1b[K", spent.as_secs()),
-            false if self.said == what => Ok(()),
-            false => writeln!(err, "{what}"),
+        let _ = if self.terminal {
+            write!(err, "\r{what} ({} s)\x1b[K", spent.as_secs())
+        } else if self.said == what {
+            Ok(())
+        } else {
+            writeln!(err, "{what}")
         };
         let _ = err.flush();
         what.clone_into(&mut self.said);

@@ -12,9 +12,10 @@ pub(crate) fn place(group: &Group) -> String {
         (None, Some(clones)) if !group.nodes.is_empty() => {
             let nodes = group.nodes.join(", ");
             let runs = group.nodes.len();
-            match runs < usize::from(clones) {
-                true => format!("on {nodes} (ONLY {runs} of {clones})"),
-                false => format!("on {nodes}"),
+            if runs < usize::from(clones) {
+                format!("on {nodes} (ONLY {runs} of {clones})")
+            } else {
+                format!("on {nodes}")
             }
         }
         (None, _) => "NOWHERE".to_owned(),
@@ -70,9 +71,8 @@ pub(crate) fn span(ms: u64) -> String {
 /// Escapes control characters other than tabs, so that text from a node or a service cannot control
 /// the terminal.
 pub(crate) fn printable(text: &str) -> String {
-    let escape = |c: char| match c.is_control() && c != '\t' {
-        true => c.escape_default().to_string(),
-        false => c.to_string(),
+    let escape = |c: char| {
+        if c.is_control() && c != '\t' { c.escape_default().to_string() } else { c.to_string() }
     };
     text.chars().map(escape).collect()
 }

@@ -66,7 +66,7 @@ pub(super) fn check_filter(plan: &Plan, root: &Tree) -> Verdict {
 pub(super) fn check_ruleset(plan: &Plan, root: &Tree, node: &str, ruleset: &Ruleset) -> Verdict {
     let mut untested = None;
     let rules = &ruleset.rules;
-    let at_boot = Vec::from_iter(rules.iter().filter(|rule| !rule.is_public).cloned());
+    let at_boot: Vec<_> = rules.iter().filter(|rule| !rule.is_public).cloned().collect();
     let trial_time = std::time::Duration::from_secs(1);
     let trial = ruleset.admin_port.map(|port| script::trial(rules, port, trial_time));
     for text in [script::script(rules), script::script(&at_boot)].into_iter().chain(trial) {
@@ -97,7 +97,7 @@ pub(super) fn check_ruleset(plan: &Plan, root: &Tree, node: &str, ruleset: &Rule
 pub(super) fn check_bgp(plan: &Plan, root: &Tree) -> Verdict {
     let cluster = &plan.source;
     let routed = cluster.vips.iter().filter(|vip| vip.routed).flat_map(|vip| &vip.addresses);
-    let routes = Vec::from_iter(routed.map(|cidr| (cidr.address, bird::Preference::Leaving)));
+    let routes: Vec<_> = routed.map(|cidr| (cidr.address, bird::Preference::Leaving)).collect();
     for (position, node) in cluster.nodes.iter().enumerate() {
         let Some(speaker) = cluster.speaker(node) else { continue };
         for announced in [&[][..], &routes] {

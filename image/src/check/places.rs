@@ -56,9 +56,10 @@ pub(super) fn in_files(plan: &Plan, root: &Tree, output: &str) -> String {
     for (path, line) in mentioned(output) {
         let Some(((_, entry), text)) = root.find(path).zip(root.content(path)) else { continue };
         let own = plan.path.with_file_name("").join(&entry.origin);
-        let file = match own.is_file() {
-            true => own.display().to_string(),
-            false => format!("{path} of {}", entry.origin),
+        let file = if own.is_file() {
+            own.display().to_string()
+        } else {
+            format!("{path} of {}", entry.origin)
         };
         let place = quoted(&file, line, text);
         if !places.contains(&place) && places.len() < SHOWN {

@@ -18,7 +18,7 @@ pub(super) fn states(
     service: &Service,
     root: &Tree,
 ) -> Result<Vec<(String, Tree)>, Failure> {
-    let proxies = Vec::from_iter(cluster.proxies_of(service));
+    let proxies: Vec<_> = cluster.proxies_of(service).collect();
     if proxies.is_empty() {
         return Ok(Vec::new());
     }
@@ -26,7 +26,7 @@ pub(super) fn states(
     let mut state = LocalState::default();
     let mut reach =
         |words: String, state: &LocalState| states.push((words, root_in_state(root, state)));
-    let ordering = Vec::from_iter(proxies.iter().filter(|proxy| !proxy.acme.is_empty()));
+    let ordering: Vec<_> = proxies.iter().filter(|proxy| !proxy.acme.is_empty()).collect();
     if !ordering.is_empty() {
         state.set_account(THUMBPRINT);
         reach("before its first certificate".into(), &state);

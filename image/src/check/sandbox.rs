@@ -54,7 +54,7 @@ impl Command<'_> {
             Some(&*self.launch.directory).filter(|path| root.is_directory(path)).unwrap_or("/");
         let run = |filter: Filter| {
             Isolated {
-                entries: &Vec::from_iter(entries),
+                entries: &entries.collect::<Vec<_>>(),
                 writable: self.writable,
                 command: &self.launch.arguments,
                 environment: &environment,

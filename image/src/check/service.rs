@@ -74,10 +74,10 @@ pub(super) fn check(plan: &Plan, service: &Service, root: &Built) -> Verdict {
     }
     let wanted = plan.roots.iter().find(|wanted| wanted.name == service.name);
     let volume = wanted.and_then(|wanted| wanted.volume.as_ref());
-    let writable = &Vec::from_iter(settings.writable.iter().chain(volume).cloned());
+    let writable = &settings.writable.iter().chain(volume).cloned().collect::<Vec<_>>();
     let subject = Subject { plan, service, root, volume };
     // Files may depend on the node's name. The other states do not.
-    let nodes = Vec::from_iter(plan.source.runners().map(|node| node.name.as_str()));
+    let nodes: Vec<_> = plan.source.runners().map(|node| node.name.as_str()).collect();
     let low_ports = service.has_low_port();
     let command =
         Command { launch: &check, node: nodes[0], writable, low_ports, network_admin: false };
@@ -97,7 +97,7 @@ pub(super) fn check(plan: &Plan, service: &Service, root: &Built) -> Verdict {
         untested.extend(subject.try_start(&Command { launch: &start, ..command }, &tree)?);
     }
     if !names.is_empty() {
-        let names = and(&Vec::from_iter(names));
+        let names = and(&names.into_iter().collect::<Vec<_>>());
         untested.push(format!("host names, which only a node can resolve: {names}"));
     }
     Ok((!untested.is_empty()).then(|| untested.join("; and for ")))

@@ -40,7 +40,7 @@ impl Target {
             plan.volumes.iter().filter_map(|volume| Some(volume.partition()?.name.as_str()));
         let heartbeats = plan.nodes.iter().filter_map(|node| node.heartbeat_partition.as_deref());
         let data: Vec<&str> = volumes.chain(heartbeats).collect();
-        self.keep(&data, &Vec::from_iter(plan.state_partitions()))
+        self.keep(&data, &plan.state_partitions().into_iter().collect::<Vec<_>>())
     }
 
     fn keep(&mut self, data: &[&str], states: &[&str]) -> Result<()> {

@@ -46,9 +46,10 @@ impl Loaders {
         for part @ (names, wanted) in [GRUB_BIOS, GRUB_UEFI, SHIM, STUB] {
             // Any newer shim that a machine has ever booted revokes older loaders there (SBAT).
             let is_revocable = [GRUB_UEFI, SHIM].contains(&part);
-            let package = match is_revocable {
-                true => repository.newest(names, progress)?,
-                false => repository.first(names, progress)?,
+            let package = if is_revocable {
+                repository.newest(names, progress)?
+            } else {
+                repository.first(names, progress)?
             };
             if is_revocable && package.suite != Some(Suite::NEWEST) {
                 progress.note(&format!(

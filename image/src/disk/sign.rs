@@ -57,8 +57,9 @@ fn run(program: &str, words: &str, files: &[(&str, &PathBuf)]) -> Result<()> {
     let output = command.output().map_err(|error| {
         failed(error.to_string()).next("as root: apt-get install openssl sbsigntool")
     })?;
-    match output.status.success() {
-        true => Ok(()),
-        false => Err(failed(String::from_utf8_lossy(&output.stderr).into_owned())),
+    if output.status.success() {
+        Ok(())
+    } else {
+        Err(failed(String::from_utf8_lossy(&output.stderr).into_owned()))
     }
 }

@@ -97,10 +97,7 @@ fn run(make: &mut Command, line: impl FnMut(&str)) -> Result<()> {
             .next("leave out `--kernel tuned`: Debian's own kernel needs no compiler")
     };
     let (status, words) = watched(make, line).map_err(|error| failed(error.to_string()))?;
-    match status.success() {
-        true => Ok(()),
-        false => Err(failed(words)),
-    }
+    if status.success() { Ok(()) } else { Err(failed(words)) }
 }
 
 fn configure(source: &Path) -> Result<()> {

@@ -101,9 +101,10 @@ fn object(
     if needs.runpath.is_empty() {
         rpath.extend(needs.rpath.iter().map(expand));
     }
-    let own: Vec<String> = match needs.runpath.is_empty() {
-        true => rpath.clone(),
-        false => needs.runpath.iter().map(expand).collect(),
+    let own: Vec<String> = if needs.runpath.is_empty() {
+        rpath.clone()
+    } else {
+        needs.runpath.iter().map(expand).collect()
     };
     if asked.path.ends_with(&format!("/{LIBC}")) {
         needs.libraries.push(UNWINDER.into());
@@ -155,10 +156,7 @@ pub(crate) fn told(missing: &BTreeMap<String, BTreeSet<String>>) -> String {
     let lines = missing.iter().map(|(name, who)| {
         let who = who.iter().map(String::as_str);
         let who: Vec<&str> = who.filter(|who| !who.is_empty()).collect();
-        match who.is_empty() {
-            true => name.clone(),
-            false => format!("{name} (needed by {})", who.join(", ")),
-        }
+        if who.is_empty() { name.clone() } else { format!("{name} (needed by {})", who.join(", ")) }
     });
     lines.collect::<Vec<_>>().join("; ")
 }

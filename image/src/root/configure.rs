@@ -22,13 +22,15 @@ pub(super) fn package(tree: &mut Tree, package: &Package) -> Result<()> {
             .below(&format!("usr/share/{name}"))
             .into_iter()
             .filter(|path| path.ends_with(ending));
-        Vec::from_iter(paths.filter_map(|path| {
-            Some((String::from_utf8_lossy(tree.content(&path)?).into_owned(), path))
-        }))
+        paths
+            .filter_map(|path| {
+                Some((String::from_utf8_lossy(tree.content(&path)?).into_owned(), path))
+            })
+            .collect::<Vec<_>>()
     };
     if name == "ca-certificates" {
         let all = files(tree, ".crt").into_iter().map(|(pem, _)| pem.trim_end().to_owned() + "\n");
-        put(tree, BUNDLE, 0o644, String::from_iter(all).into_bytes(), origin)?;
+        put(tree, BUNDLE, 0o644, all.collect::<String>().into_bytes(), origin)?;
         tree.symlink(OPENSSL_BUNDLE, &format!("/{BUNDLE}"), origin);
     } else if name == "tzdata" {
         tree.symlink("etc/localtime", &format!("/{ZONES}/Etc/UTC"), origin);
@@ -42,8 +44,11 @@ pub(super) fn package(tree: &mut Tree, package: &Package) -> Result<()> {
             .below(&format!("etc/php/{version}/mods-available"))
             .into_iter()
             .filter(|path| tree.get(path).is_some_and(|entry| entry.origin == *origin));
-        for path in
-            Vec::from_iter(files(tree, ".ini").into_iter().map(|(_, path)| path).chain(finished))
+        for path in files(tree, ".ini")
+            .into_iter()
+            .map(|(_, path)| path)
+            .chain(finished)
+            .collect::<Vec<_>>()
         {
             let text = String::from_utf8_lossy(tree.content(&path).map_or(&[], |bytes| bytes))
                 .into_owned();

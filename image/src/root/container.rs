@@ -130,9 +130,10 @@ pub(super) fn looked_up(tree: &Tree, command: &str, path: &str, directory: &str)
     }
     let at = |place: &str| format!("{}/{command}", place.trim_end_matches('/'));
     let is_there = |path: &String| tree.content(path).is_some();
-    match command.contains('/') {
-        true => Some(at(directory)).filter(is_there),
-        false => path.split(':').map(at).find(is_there),
+    if command.contains('/') {
+        Some(at(directory)).filter(is_there)
+    } else {
+        path.split(':').map(at).find(is_there)
     }
 }
 

@@ -82,12 +82,12 @@ fn from_offers(
         next = pool.answers(&state);
         if next.is_empty() {
             let root = pool.reduced(&state, wanted)?;
-            let users =
-                BTreeSet::from_iter(
-                    state.closure.missing.iter().filter_map(|(name, users)| {
-                        Some(format!("{} needs {name}", users.first()?))
-                    }),
-                );
+            let users: BTreeSet<_> = state
+                .closure
+                .missing
+                .iter()
+                .filter_map(|(name, users)| Some(format!("{} needs {name}", users.first()?)))
+                .collect();
             super::note_some(
                 progress,
                 "files that cannot run; if one is needed, add the package that it lacks",
@@ -184,8 +184,8 @@ impl Pool<'_> {
             |path: &&str| tree.content(path).is_some_and(|file| file.starts_with(b"#!"));
         let absolute = |path: &str| format!("/{path}");
 
-        let mut from =
-            BTreeSet::from_iter(kept.iter().map(String::as_str).filter(is_elf).map(absolute));
+        let mut from: BTreeSet<_> =
+            kept.iter().map(String::as_str).filter(is_elf).map(absolute).collect();
         from.insert(wanted.command.to_owned());
         from.extend(wanted.overlay.entries().filter_map(|(path, entry)| match &entry.node {
             Node::Symlink(target) if tree.find(path).is_none() || tree.content(path).is_some() => {
@@ -200,7 +200,7 @@ impl Pool<'_> {
             self.whole.contains(package)
                 && whole::includes(path, wanted.whole.iter().any(|name| name == package))
         });
-        let whole = Vec::from_iter(whole.map(|(path, _)| path));
+        let whole: Vec<_> = whole.map(|(path, _)| path).collect();
         let chosen =
             kept.iter().map(String::as_str).chain(wanted.overlay.entries().map(|(path, _)| path));
         from.extend(chosen.filter(|path| is_elf(path) || is_script(path)).map(absolute));
@@ -278,7 +278,7 @@ impl Pool<'_> {
 /// Adds to `kept` the content of each directory that a kept path resolves to. Returns the dangling
 /// links.
 fn follow_links(tree: &Tree, kept: &mut BTreeSet<String>) -> BTreeSet<String> {
-    let mut open = Vec::from_iter(kept.iter().cloned());
+    let mut open: Vec<_> = kept.iter().cloned().collect();
     let mut dangling = BTreeSet::new();
     while let Some(path) = open.pop() {
         match tree.find(&path) {
@@ -437,8 +437,8 @@ mod tests {
         tree.symlink("js/lib/self", ".", "b 1");
         tree.symlink("app/lib", "../js/lib", "a 1");
         tree.symlink("app/gone", "/gone", "a 1");
-        let mut kept = BTreeSet::from_iter(tree.below("app"));
-        assert_eq!(Vec::from_iter(follow_links(&tree, &mut kept)), ["app/gone"]);
+        let mut kept: BTreeSet<_> = tree.below("app").into_iter().collect();
+        assert_eq!(follow_links(&tree, &mut kept).into_iter().collect::<Vec<_>>(), ["app/gone"]);
         assert!(kept.contains("js/lib/a.js"));
     }
 

@@ -67,10 +67,7 @@ pub(crate) fn root(
         }
         let (directory, file) = path.rsplit_once('/').unwrap_or(("", path));
         let found = SYSTEM.contains(&directory) || kept.contains(path) || !file.contains(".so");
-        let at = match found {
-            true => path.clone(),
-            false => format!("{libraries}/{file}"),
-        };
+        let at = if found { path.clone() } else { format!("{libraries}/{file}") };
         let origin = match owners.get(path) {
             Some(Source { name, version, .. }) => {
                 format!("{name} {}", version.as_deref().unwrap_or(""))

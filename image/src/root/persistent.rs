@@ -55,6 +55,6 @@ pub(super) fn relocate(tree: &mut Tree, layout: &Layout) -> Result<()> {
     if layout.persistent.is_empty() {
         return Ok(());
     }
-    let list = String::from_iter(layout.persistent.values().map(|to| format!("{to}\n")));
+    let list: String = layout.persistent.values().map(|to| format!("{to}\n")).collect();
     put(tree, Layout::SEED_LIST, 0o644, list.into_bytes(), "persistent")
 }

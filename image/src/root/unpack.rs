@@ -155,9 +155,10 @@ impl<'a> Unpacker<'a> {
             Node::Fifo
         } else if kind.is_hard_link() {
             let target = clean(target(entry)?.as_bytes())?;
-            return match self.devices.contains(&target) {
-                true => self.device(path),
-                false => self.put(&path, self.hard_link(target)?),
+            return if self.devices.contains(&target) {
+                self.device(path)
+            } else {
+                self.put(&path, self.hard_link(target)?)
             };
         } else if kind.is_character_special() || kind.is_block_special() {
             return self.device(path);

@@ -57,10 +57,10 @@ fn names(package: &Package) -> impl Iterator<Item = &String> {
 /// Returns the `named` packages, the base packages, and their transitive dependencies except those
 /// in [`UNUSED`].
 pub(super) fn with_dependencies(named: &[String], offers: &Packages) -> BTreeSet<String> {
-    let mut open = Vec::from_iter(named.iter().cloned().chain(base(named)));
+    let mut open: Vec<_> = named.iter().cloned().chain(base(named)).collect();
     let tools = TOOLS.into_iter().filter(|name| !named.is_empty() && offers.contains_key(*name));
     open.extend(tools.map(str::to_owned));
-    let mut all = BTreeSet::from_iter(open.clone());
+    let mut all: BTreeSet<_> = open.clone().into_iter().collect();
     while let Some(name) = open.pop() {
         for package in dependencies(&name, offers) {
             if !names(package).any(|name| UNUSED.contains(&name.as_str()))

@@ -123,14 +123,12 @@ server = [{{ address = "192.168.0.97:3306" }}, {{ address = "192.168.0.98:3306",
         is_over.store(true, SeqCst);
         result.unwrap();
     });
-    let mut all = Vec::from_iter(
-        servers
-            .iter()
-            .flat_map(|(name, server)| server.writes().into_iter().map(|tick| (tick, *name))),
-    );
+    let mut all: Vec<_> = servers
+        .iter()
+        .flat_map(|(name, server)| server.writes().into_iter().map(|tick| (tick, *name)))
+        .collect();
     all.sort_unstable();
-    let turns =
-        String::from_iter(all.chunk_by(|one, other| one.1 == other.1).map(|turn| turn[0].1));
+    let turns: String = all.chunk_by(|one, other| one.1 == other.1).map(|turn| turn[0].1).collect();
     println!("{keys}: {} writes in {} turns", all.len(), turns.len());
     turns
 }

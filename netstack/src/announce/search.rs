@@ -198,10 +198,8 @@ impl Search {
             self.free_until = Now::ZERO;
             self.repeat = None;
         }
-        let ends = match self.is_asking() {
-            true => self.is_blocked() && self.silent.is_empty(),
-            false => fresh,
-        };
+        let ends =
+            if self.is_asking() { self.is_blocked() && self.silent.is_empty() } else { fresh };
         if !ends {
             return;
         }
@@ -332,12 +330,11 @@ impl Search {
         self.free_until = Now::ZERO;
         self.awaited |= self.repeat.take().is_some();
         let wanted = self.standing || !self.taken.is_empty() || (in_use && !self.added.is_empty());
-        match self.awaited || (wanted && self.link) {
-            true => self.ask_all(now, jitter),
-            false => {
-                self.state = State::Unknown;
-                self.due = None;
-            }
+        if self.awaited || (wanted && self.link) {
+            self.ask_all(now, jitter);
+        } else {
+            self.state = State::Unknown;
+            self.due = None;
         }
     }
 

@@ -458,9 +458,10 @@ fn a_stranger_beside_a_bound_address_is_told_until_it_has_gone() {
 fn a_stranger_outlasts_the_withdrawal_and_its_end_is_told() {
     for bound in [false, true] {
         let mut story = Story::new(FAMILIES[1], 3);
-        match bound {
-            true => story.announce(),
-            false => story.probe(),
+        if bound {
+            story.announce();
+        } else {
+            story.probe();
         }
         story.claimed(Claimant::Stranger(STRANGER));
         story.vip.withdraw(story.at());

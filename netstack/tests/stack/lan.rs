@@ -3,7 +3,6 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use heapless::Vec as Bounded;
 use kodo_netstack::config::{Config, PortConfig, TargetConfig, VipConfig, WitnessConfig};
 use kodo_netstack::{Event, Ingress, Mac, Port, Prefix, Stack, Transmit};
 use smoltcp::iface::{Interface, SocketHandle, SocketSet};
@@ -35,7 +34,7 @@ pub fn config(addresses: &[&str], gateways: &[&str], vips: &[&str], targets: &[&
         gateways: gateways.iter().map(|text| text.parse().unwrap()).collect(),
         ..PortConfig::default()
     };
-    config.ports = Bounded::from_iter([port]);
+    config.ports = [port].into_iter().collect();
     for list in vips {
         let addresses = list.split(' ').map(|text| text.parse().unwrap());
         config

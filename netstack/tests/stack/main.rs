@@ -569,6 +569,6 @@ fn pings_are_rarer_until_their_answers_count_for_the_lease() {
     let first = lan.answers(node)[0];
     lan.stack(node).calm_pings(first + ms(430), ms(200));
     lan.run(ms(600));
-    let sent = Vec::from_iter(lan.answers(node).iter().map(|sent| sent.saturating_sub(first)));
+    let sent: Vec<_> = lan.answers(node).iter().map(|sent| sent.saturating_sub(first)).collect();
     assert_eq!(sent, [0, 200, 400, 430, 530, 630].map(ms));
 }

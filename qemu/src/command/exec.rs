@@ -109,7 +109,8 @@ impl Session {
             Command::Status => said = self.board().snapshot(lab).to_string(),
             Command::Nodes => {
                 let apis = lab.boot().nodes.keys().filter_map(|node| lab.admin(node).ok());
-                said = Vec::from_iter(apis.map(|api| api.address().to_string())).join(",") + "\n";
+                said =
+                    apis.map(|api| api.address().to_string()).collect::<Vec<_>>().join(",") + "\n";
             }
             Command::Cables => {
                 said = lab.wire().cables().iter().map(cable_text).collect();

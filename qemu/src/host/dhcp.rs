@@ -43,9 +43,10 @@ pub(super) fn answer(frame: &[u8], server: (Mac, Ipv4Addr), lease: Cidr) -> Opti
     let mut bytes = vec![0; reply.buffer_len()];
     reply.emit(&mut DhcpPacket::new_unchecked(&mut bytes)).ok()?;
     // Section 4.1.
-    let (mac, ip) = match reply.broadcast || your_ip.is_unspecified() {
-        true => (Mac::BROADCAST, Ipv4Addr::BROADCAST),
-        false => (Mac(reply.client_hardware_address.0), your_ip),
+    let (mac, ip) = if reply.broadcast || your_ip.is_unspecified() {
+        (Mac::BROADCAST, Ipv4Addr::BROADCAST)
+    } else {
+        (Mac(reply.client_hardware_address.0), your_ip)
     };
     let from = SocketAddrV4::new(server.1, DHCP_SERVER_PORT);
     let packet = frames::datagram(from, SocketAddrV4::new(ip, DHCP_CLIENT_PORT), &bytes);

@@ -136,10 +136,7 @@ impl Lab {
 
     fn cable_found(&self, cable: &str, found: bool) -> Result<()> {
         let cables = || self.wire().cables().into_iter().map(|state| state.name);
-        match found {
-            true => Ok(()),
-            false => Err(Error::unknown("cable", cable, cables())),
-        }
+        if found { Ok(()) } else { Err(Error::unknown("cable", cable, cables())) }
     }
 }
 

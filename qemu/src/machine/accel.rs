@@ -47,10 +47,7 @@ pub(crate) fn choose() -> Result<Accel, String> {
     let cpuinfo = std::fs::read_to_string("/proc/cpuinfo").unwrap_or_default();
     let mut options = std::fs::File::options();
     let kvm = options.read(true).write(true).open("/dev/kvm");
-    Ok(match kvm.is_ok() && virtualises(&cpuinfo) {
-        true => Accel::Kvm,
-        false => Accel::Tcg,
-    })
+    Ok(if kvm.is_ok() && virtualises(&cpuinfo) { Accel::Kvm } else { Accel::Tcg })
 }
 
 fn virtualises(cpuinfo: &str) -> bool {

@@ -124,7 +124,7 @@ fn bench(vlan: Option<u16>) -> Bench {
             serde_json::json!({"role": "lan", "nics": [0], "vlan": vlan, "addresses": addresses})
         };
         serde_json::json!({
-            "kernel": "", "initrd": "", "append": "", "ports": Vec::from_iter(vlan.map(port)),
+            "kernel": "", "initrd": "", "append": "", "ports": vlan.map(port).as_slice(),
             "nics": [{"role": "lan", "mac": format!("02:00:00:00:00:{n:02}"), "address": format!("192.168.0.{n}/24")}]
         })
     };

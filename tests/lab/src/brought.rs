@@ -25,10 +25,8 @@ pub fn pair_with(dir: &Path, service: &str) -> PathBuf {
     let file = dir.join("cluster.toml");
     let text = text.replace(word, service);
     // An agent is checked by its monitor action, not by a page.
-    let text = match service.contains("ocf") {
-        true => text.replace("\npath = ", "\n# path = "),
-        false => text,
-    };
+    let text =
+        if service.contains("ocf") { text.replace("\npath = ", "\n# path = ") } else { text };
     std::fs::write(&file, text).expect("a cluster file");
     file
 }

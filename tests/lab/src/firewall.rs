@@ -112,7 +112,7 @@ pub fn arrivals(hosts: &[&Host]) -> BTreeMap<usize, Arrival> {
             listing.split("elements = {").skip(1).filter_map(|rest| rest.split('}').next())
         {
             for element in elements.split(',') {
-                let fields = Vec::from_iter(element.trim().split(" . "));
+                let fields: Vec<_> = element.trim().split(" . ").collect();
                 let [from, to] = [1, 2].map(|field| fields[field].parse().expect("an address"));
                 let to = SocketAddrV4::new(
                     to,
@@ -168,14 +168,14 @@ impl Bench {
         self.router.feed(command, rules);
         let flush = || kodo_sys::conntrack::Table::open(Duration::from_secs(5))?.flush(0, 0);
         self.router.enter(flush).expect("an empty table");
-        let mut recorders = Vec::from_iter(self.hosts.iter().map(|(host, _)| host));
+        let mut recorders: Vec<_> = self.hosts.iter().map(|(host, _)| host).collect();
         recorders.iter().for_each(|host| record(host, "prerouting"));
         record(&self.router, "input");
         recorders.push(&self.router);
         let counters = "table ip count {\nchain first { type filter hook prerouting priority -400; counter; }\n\
                         chain last { type filter hook postrouting priority 400; ip ttl 63 counter; }\n}\n";
         self.router.feed("nft -f -", counters);
-        send(&Vec::from_iter(self.hosts.iter().map(|(host, router)| (host, *router))), probes);
+        send(&self.hosts.iter().map(|(host, router)| (host, *router)).collect::<Vec<_>>(), probes);
         let began = Instant::now();
         loop {
             let listing = self.router.feed("nft list table ip count", "");
@@ -183,7 +183,7 @@ impl Bench {
                 .split("packets ")
                 .skip(1)
                 .filter_map(|rest| rest.split(' ').next()?.parse().ok());
-            let counts = Vec::<usize>::from_iter(counts);
+            let counts: Vec<usize> = counts.collect();
             let arrived = arrivals(&recorders);
             if counts
                 == [

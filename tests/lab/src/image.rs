@@ -193,7 +193,7 @@ pub fn alone() -> Cluster {
             .iter()
             .any(|word| table.contains(word))
     };
-    let text = String::from_iter(tables.filter(|table| !is_of_pair(table)));
+    let text: String = tables.filter(|table| !is_of_pair(table)).collect();
     Cluster::from_text(
         text.replace(", \"node2\"", "")
             .replace("split_brain = \"ping\"", "split_brain = \"accept\""),

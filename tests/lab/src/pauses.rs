@@ -51,7 +51,8 @@ impl Pauses {
     pub fn assert_unsaid(&mut self, story: &Story, node: &str, texts: &[&str], since: Mark) {
         let lines = story.lab.console(node, since);
         self.seen.extend(self.looks.try_iter().flatten());
-        let seen = Vec::from_iter(self.seen.iter().filter(|pause| pause.end + EFFECTS > since.at));
+        let seen: Vec<_> =
+            self.seen.iter().filter(|pause| pause.end + EFFECTS > since.at).collect();
         for (at, line) in lines {
             let is_explained = seen.len() <= MOST
                 && seen.iter().any(|pause| (pause.start..pause.end + EFFECTS).contains(&at));

@@ -58,9 +58,12 @@ impl Resizing {
     /// Starts the command.
     pub fn begin(&self, grows: bool) -> Daemon {
         let files = if grows { [self.small, self.large] } else { [self.large, self.small] };
-        let places = Vec::from_iter(
-            self.story.nodes().iter().map(|node| self.story.admin(node).address().to_string()),
-        );
+        let places: Vec<_> = self
+            .story
+            .nodes()
+            .iter()
+            .map(|node| self.story.admin(node).address().to_string())
+            .collect();
         let mut kodo = Command::new(command());
         kodo.args(["resize", "--yes", "--out"]).arg(self.out.path()).args(files.map(cluster_file));
         Daemon(

@@ -77,9 +77,8 @@ impl Router {
     pub fn start(&mut self, lab: &Lab, more: &str) {
         let nodes =
             lab.boot().nodes.values().flat_map(|node| node.ports().swap_remove(0).addresses);
-        let neighbours = String::from_iter(
-            nodes.map(|node| format!("neighbor {} peer-group kodo\n", node.addr)),
-        );
+        let neighbours: String =
+            nodes.map(|node| format!("neighbor {} peer-group kodo\n", node.addr)).collect();
         let bgp = format!(
             "router bgp 65000\nbgp router-id 192.168.0.254\nno bgp ebgp-requires-policy\nneighbor kodo peer-group\nneighbor kodo remote-as 65001\n\
              neighbor kodo bfd profile fast\n{neighbours}{more}\naddress-family ipv6 unicast\nneighbor kodo activate\n"

@@ -163,7 +163,7 @@ impl Setting {
                 let since = state.nodes[n].paused.take();
                 let stood = now - since.unwrap_or(now);
                 let node = &mut state.nodes[n];
-                node.stood = node.stood + stood;
+                node.stood += stood;
                 node.stalled = false;
                 node.next_ping = (node.next_ping + stood).max(now);
                 state.judge.resumes(n, since.is_some(), now, self);

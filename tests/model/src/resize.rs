@@ -67,9 +67,10 @@ impl Resizing {
 
     /// The size of the cluster before the change, or after it. 0 meanwhile.
     pub(crate) fn members(self) -> usize {
-        let (file, nodes) = match (self.direction == Resize::Grow) == self.has_begun {
-            true => (File::Large, NODES),
-            false => (File::Small, PAIR.len()),
+        let (file, nodes) = if (self.direction == Resize::Grow) == self.has_begun {
+            (File::Large, NODES)
+        } else {
+            (File::Small, PAIR.len())
         };
         if self.stored[..nodes].iter().all(|stored| *stored == file) { nodes } else { 0 }
     }

@@ -437,8 +437,8 @@ impl World<'_> {
         | Event::Resumed { epoch, .. } = event
         {
             let view = self.engine(n).view();
-            let members =
-                Vec::from_iter(view.iter().flat_map(|view| view.members.iter().map(NodeId::index)));
+            let members: Vec<_> =
+                view.iter().flat_map(|view| view.members.iter().map(NodeId::index)).collect();
             let State { judge, nodes, now, .. } = &mut self.state;
             judge.claims(n, nodes, *now, *epoch, &members, self.setting);
         }

@@ -267,9 +267,12 @@ impl Site {
         let server =
             Server { port, child: child.expect("it starts"), received: self.received(port) };
         let why = || std::fs::read_to_string(&errors).unwrap_or_default();
-        until(|| match listens(server.child.id(), port) {
-            true => Ok(()),
-            false => Err(format!("{:?} does not listen: {}", command.get_program(), why())),
+        until(|| {
+            if listens(server.child.id(), port) {
+                Ok(())
+            } else {
+                Err(format!("{:?} does not listen: {}", command.get_program(), why()))
+            }
         });
         server
     }

@@ -117,7 +117,7 @@ fn parse(text: &str) -> Cluster {
     match Cluster::parse("sim.toml", text, &keys) {
         Ok(cluster) => cluster,
         Err(errors) => {
-            panic!("{:?}\n{text}", Vec::from_iter(errors.iter().map(|error| &error.message)))
+            panic!("{:?}\n{text}", errors.iter().map(|error| &error.message).collect::<Vec<_>>())
         }
     }
 }
@@ -330,11 +330,14 @@ impl std::fmt::Display for Group<'_> {
             (None, _) => format!("\"{}/24\"", vip(group)),
         };
         let promotable = plan.promotable(group);
-        let members = match promotable {
-            true => format!("\"vip{number}\"]\npromotes = \"web{number}\""),
-            false if plan.volume && group == 0 => "\"data\", \"web\", \"vip\"]".to_owned(),
-            false if plan.inside => format!("\"web{number}\", \"vip{number}\", \"inside{group}\"]"),
-            false => format!("\"web{number}\", \"vip{number}\"]"),
+        let members = if promotable {
+            format!("\"vip{number}\"]\npromotes = \"web{number}\"")
+        } else if plan.volume && group == 0 {
+            "\"data\", \"web\", \"vip\"]".to_owned()
+        } else if plan.inside {
+            format!("\"web{number}\", \"vip{number}\", \"inside{group}\"]")
+        } else {
+            format!("\"web{number}\", \"vip{number}\"]")
         };
         write!(
             f,

@@ -66,8 +66,8 @@ impl Deploy {
         let settings = [Subject::Peers, Subject::Filter].into_iter().filter(|_| plan.has_settings);
         let steps = [Subject::Service(WEB, run)].into_iter().chain(settings).map(Step::Try);
         let steps = steps.chain([Step::Activate]);
-        let mut due =
-            Vec::from_iter(steps.flat_map(|step| nodes.clone().map(move |id| (id, step))));
+        let mut due: Vec<_> =
+            steps.flat_map(|step| nodes.clone().map(move |id| (id, step))).collect();
         due.reverse();
         let sites = vec![Site::default(); nodes.len()];
         Some(Deploy { plan, sites, due, next_at: plan.at, steps: 0 })
@@ -117,7 +117,7 @@ impl World {
             return;
         };
         let is_up = |id: &usize| self.machines[*id].node.is_some();
-        let up = Vec::from_iter((0..deploy.sites.len()).filter(is_up));
+        let up: Vec<_> = (0..deploy.sites.len()).filter(is_up).collect();
         let mut requests = Vec::new();
         if deploy.due.is_empty() && up.iter().any(|id| deploy.sites[*id].active) {
             requests.extend(up.iter().map(|id| (*id, Step::Activate)));

@@ -412,10 +412,12 @@ impl World {
             copy.session = session;
             copy.silent = None;
             copy.flagging = false;
-            copy.link = match equal {
-                true => Link::Synced,
-                false if at == source => Link::Source,
-                false => Link::Target,
+            copy.link = if equal {
+                Link::Synced
+            } else if at == source {
+                Link::Source
+            } else {
+                Link::Target
             };
             copy.is_named &= equal || at == source;
             if !equal {

@@ -24,5 +24,5 @@ pub fn table<const N: usize>(
     rows: impl IntoIterator<Item = [String; N]>,
 ) -> String {
     let lines = [head, ["---"; N]].into_iter().map(|row| row.map(str::to_owned)).chain(rows);
-    format!("\n{}\n", String::from_iter(lines.map(|cells| format!("| {} |\n", cells.join(" | ")))))
+    format!("\n{}\n", lines.map(|cells| format!("| {} |\n", cells.join(" | "))).collect::<String>())
 }

@@ -275,10 +275,7 @@ fn engine() -> Result {
         .arg(place("engine")?)
         .current_dir(workspace())
         .status()?;
-    match status.success() {
-        true => Ok(()),
-        false => Err("the engine's bench failed".into()),
-    }
+    if status.success() { Ok(()) } else { Err("the engine's bench failed".into()) }
 }
 
 /// The file for the figures of one benchmark.

@@ -135,9 +135,10 @@ fn apply(tree: &Path, patch: &Path) -> Result {
         .env("GIT_CEILING_DIRECTORIES", tree.parent().unwrap_or(tree))
         .current_dir(tree)
         .status()?;
-    match status.success() {
-        true => Ok(()),
-        false => Err(format!("{} does not apply any more: make it anew", patch.display()).into()),
+    if status.success() {
+        Ok(())
+    } else {
+        Err(format!("{} does not apply any more: make it anew", patch.display()).into())
     }
 }
 

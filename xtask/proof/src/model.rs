@@ -49,9 +49,10 @@ pub(crate) fn run(args: &Args) -> Result {
     );
     let mut failed = Vec::new();
     for setting in &models {
-        let spinner = match std::io::stderr().is_terminal() {
-            true => ProgressBar::new_spinner(),
-            false => ProgressBar::hidden(),
+        let spinner = if std::io::stderr().is_terminal() {
+            ProgressBar::new_spinner()
+        } else {
+            ProgressBar::hidden()
         };
         let outcome = kodo_tests_model::search(setting, jobs, limit, |states| {
             spinner.set_message(format!("{}: {states} states", setting.name));
@@ -81,10 +82,7 @@ pub(crate) fn run(args: &Args) -> Result {
 }
 
 fn choose(args: &Args) -> Result<Vec<Setting>> {
-    let all = match args.deep {
-        true => kodo_tests_model::deep(),
-        false => kodo_tests_model::quick(),
-    };
+    let all = if args.deep { kodo_tests_model::deep() } else { kodo_tests_model::quick() };
     if let Some(name) =
         args.model.iter().find(|name| all.iter().all(|setting| setting.name != **name))
     {

@@ -182,9 +182,10 @@ fn report(tally: &Tally, took: Duration) {
 
 /// Finds and saves the shortest plan that fails in the same way, and prints its history.
 fn shrink(failure: &Failure) -> Result {
-    let spinner = match std::io::stderr().is_terminal() {
-        true => ProgressBar::new_spinner(),
-        false => ProgressBar::hidden(),
+    let spinner = if std::io::stderr().is_terminal() {
+        ProgressBar::new_spinner()
+    } else {
+        ProgressBar::hidden()
     };
     spinner.set_message(format!("shrinking {}", failure.violation));
     let plan = in_thread(|| kodo_tests_sim::shrink(&failure.plan, || spinner.tick()))?;
@@ -259,8 +260,9 @@ fn commit() -> String {
         return "unknown".into();
     };
     let changed = git(&["status", "--porcelain", "--untracked-files=no"]);
-    match changed.is_some_and(|changed| !changed.is_empty()) {
-        true => format!("{commit} with changes"),
-        false => commit,
+    if changed.is_some_and(|changed| !changed.is_empty()) {
+        format!("{commit} with changes")
+    } else {
+        commit
     }
 }

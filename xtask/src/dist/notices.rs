@@ -30,9 +30,8 @@ fn licence_files(sources: &Path) -> Result<Vec<PathBuf>> {
         ["LICEN", "COPY", "NOTICE"].iter().any(|start| name.starts_with(start))
             && entry.path().is_file()
     };
-    let mut files = Vec::from_iter(
-        fs::read_dir(sources)?.flatten().filter(is_licence).map(|entry| entry.path()),
-    );
+    let mut files: Vec<_> =
+        fs::read_dir(sources)?.flatten().filter(is_licence).map(|entry| entry.path()).collect();
     files.sort();
     Ok(files)
 }

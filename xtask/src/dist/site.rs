@@ -113,7 +113,7 @@ mod tests {
         let site = tempfile::tempdir().unwrap();
         let page = site.path().join("a.html");
         let links = ["a.html#top", "#top", "https://example.org/", "b.html", "a.html#end"];
-        let links = String::from_iter(links.map(|link| format!("<a href=\"{link}\">")));
+        let links: String = links.map(|link| format!("<a href=\"{link}\">")).into_iter().collect();
         fs::write(&page, format!("<main><h1 id=\"top\">{links}</main>")).unwrap();
         assert_eq!(broken_links(&page).unwrap(), ["b.html", "a.html#end"]);
     }

@@ -18,7 +18,7 @@ pub(super) fn sources(root: &Path) -> Result<u64> {
     let listed = listed.ok_or("the long suite needs Git, and a checkout")?;
     let names = String::from_utf8(listed.stdout)?;
     let mut digest = DefaultHasher::new();
-    for name in std::collections::BTreeSet::from_iter(names.split('\0')) {
+    for name in names.split('\0').collect::<std::collections::BTreeSet<_>>() {
         fs::read(root.join(name)).iter().for_each(|content| (name, content).hash(&mut digest));
     }
     Ok(digest.finish())

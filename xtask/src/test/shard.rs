@@ -38,7 +38,7 @@ mod tests {
     #[test]
     fn each_item_is_in_exactly_one_shard() {
         let shards = ["1/3", "2/3", "3/3"].map(|text| text.parse::<Shard>().unwrap());
-        let selected = shards.map(|shard| shard.select(Vec::from_iter(0..7)));
+        let selected = shards.map(|shard| shard.select((0..7).collect::<Vec<_>>()));
         assert_eq!(selected, [vec![0, 3, 6], vec![1, 4], vec![2, 5]]);
         assert!(["0/3", "4/3", "1/0", "2"].iter().all(|text| text.parse::<Shard>().is_err()));
     }

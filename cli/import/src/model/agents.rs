@@ -61,16 +61,13 @@ pub(crate) fn short(agent: &str) -> String {
 
 /// Why a resource without a recipe is not carried over. `script`: it is an init or resource script.
 pub(crate) fn no_place(agent: &str, script: bool) -> &'static str {
-    reason("agent", &short(agent)).unwrap_or(match script {
-        true => {
-            "no recipe runs this program: pass its script too, such as /etc/init.d/NAME, to \
+    reason("agent", &short(agent)).unwrap_or(if script {
+        "no recipe runs this program: pass its script too, such as /etc/init.d/NAME, to \
              import it as a service; or add its package or container as a `[[service]]` (see \
              `kodo init --example services`)"
-        }
-        false => {
-            "no recipe runs this program: add its package or container as a `[[service]]` (see \
+    } else {
+        "no recipe runs this program: add its package or container as a `[[service]]` (see \
              `kodo init --example services`)"
-        }
     })
 }
 

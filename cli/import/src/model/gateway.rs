@@ -88,9 +88,11 @@ impl Draft {
             return;
         }
         let interfaces = |group: &Group| {
-            Vec::from_iter(
-                group.members.iter().filter_map(|member| member.vip()?.interface.clone()),
-            )
+            group
+                .members
+                .iter()
+                .filter_map(|member| member.vip()?.interface.clone())
+                .collect::<Vec<_>>()
         };
         let is_free = |group: &Group| {
             let is_named = self.tables.iter().any(|table| table.groups.contains(&group.name));
@@ -100,9 +102,9 @@ impl Draft {
                 && !group.members.is_empty()
                 && interfaces(group).len() == group.members.len()
         };
-        let routers =
-            Vec::from_iter((0..self.groups.len()).filter(|at| is_free(&self.groups[*at])));
-        let mut all = Vec::from_iter(routers.iter().flat_map(|at| interfaces(&self.groups[*at])));
+        let routers: Vec<_> =
+            (0..self.groups.len()).filter(|at| is_free(&self.groups[*at])).collect();
+        let mut all: Vec<_> = routers.iter().flat_map(|at| interfaces(&self.groups[*at])).collect();
         all.dedup();
         let has_all = |at: &usize| {
             let own = interfaces(&self.groups[*at]);

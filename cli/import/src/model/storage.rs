@@ -75,9 +75,10 @@ pub(crate) fn lose_link(draft: &mut Draft, place: &Place, path: &str, target: &s
 impl Mount<'_> {
     /// The resource in notes. It has no options, because they may contain a password.
     pub(crate) fn title(&self) -> String {
-        match is_path(self.directory) {
-            true => format!("the file system at {}", self.directory),
-            false => "a file system".to_owned(),
+        if is_path(self.directory) {
+            format!("the file system at {}", self.directory)
+        } else {
+            "a file system".to_owned()
         }
     }
 

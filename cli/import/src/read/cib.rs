@@ -66,9 +66,10 @@ pub(crate) fn read(
 ) -> Result<(), Fault> {
     let mut first: Option<(&str, Element)> = None;
     for (at, (file, text)) in xml.iter().chain(crm).enumerate() {
-        let mut root = match at < xml.len() {
-            true => configuration(element::parse(file, text)?)?,
-            false => crm::parse(file, text)?,
+        let mut root = if at < xml.len() {
+            configuration(element::parse(file, text)?)?
+        } else {
+            crm::parse(file, text)?
         };
         root.children.retain(|part| !part.is("status"));
         // Ignore the attributes of the root: they change with every update.
@@ -92,12 +93,13 @@ pub(crate) fn read(
             ids.insert(id, element);
         }
     });
-    let (deadtime, source) = match is_heartbeats(&root) {
-        true => (hacf::DEADTIME, hacf::NOT_GIVEN),
-        false => (
+    let (deadtime, source) = if is_heartbeats(&root) {
+        (hacf::DEADTIME, hacf::NOT_GIVEN)
+    } else {
+        (
             corosync::usual(root.all("node").len()),
             "REPLACE: at least `token` plus `consensus` of corosync.conf; pass that file too",
-        ),
+        )
     };
     draft.timing.get_or_insert_with(|| Timing {
         keepalive: Time(1_000),
@@ -254,7 +256,7 @@ impl<'a> Reader<'a> {
         let timeout = settings(options("op_defaults")).remove("timeout");
         self.timeout = timeout.or(self.timeout);
         let [resources, rules] =
-            ["resources", "constraints"].map(|section| Vec::from_iter(children(section)));
+            ["resources", "constraints"].map(|section| children(section).collect::<Vec<_>>());
         resources.iter().for_each(|resource| self.resource(resource));
         self.tie(&resources, &rules);
         rules.iter().for_each(|rule| self.rule(rule));

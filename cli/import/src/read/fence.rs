@@ -35,9 +35,10 @@ pub(crate) fn stonith_host(draft: &mut Draft, words: &[&str], place: &Place) {
     let is_safe = |at: usize, value: &str| !is_short || at == 0 || value.parse::<IpAddr>().is_ok();
     let pairs = names.iter().copied().zip(values.iter().copied()).enumerate();
     let pairs = pairs.filter(|(at, (_, value))| is_safe(*at, value)).map(|(_, pair)| pair);
-    let what = match kind(agent).is_some() || agent.starts_with("external/") {
-        true => format!("stonith_host {}", shorten(agent)),
-        false => "stonith_host".to_owned(),
+    let what = if kind(agent).is_some() || agent.starts_with("external/") {
+        format!("stonith_host {}", shorten(agent))
+    } else {
+        "stonith_host".to_owned()
     };
     let line = |(name, value)| Statement::new(place, vec![Value::new(name), Value::new(value)]);
     let lines: Vec<Statement> = pairs.map(line).collect();

@@ -70,9 +70,10 @@ pub(crate) fn read(
     for file in files {
         let mut tree = Tree::new("/etc/nftables.conf", *file, &given, disk);
         let mut own = Draft::default();
-        let chains = match iptables::is_saved(file.1) {
-            true => iptables::read(*file),
-            false => nft::read(&mut own, &mut tree, *file),
+        let chains = if iptables::is_saved(file.1) {
+            iptables::read(*file)
+        } else {
+            nft::read(&mut own, &mut tree, *file)
         };
         let parts = given.iter().filter(|part| part.1 != file.1 && tree.uses(part));
         included.extend(parts.map(|(path, _)| (*path).to_owned()));

@@ -90,11 +90,13 @@ fn group(
     for word in words {
         let (agent, rest) = word.split_once("::").unwrap_or((word, ""));
         let is_address = is_vip(agent);
-        let written = match is_address {
+        let written = if !is_address {
+            word
+        } else if address(rest).is_some() {
             // An IPv6 address may itself contain `::`.
-            true if address(rest).is_some() => rest,
-            true => rest.split("::").next().unwrap_or(""),
-            false => word,
+            rest
+        } else {
+            rest.split("::").next().unwrap_or("")
         };
         // `db::/srv` is a script with a path, although the same text could begin an IPv6 address.
         let found = address(written).filter(|(address, _)| is_address || address.is_ipv4());

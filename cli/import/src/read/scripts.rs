@@ -123,10 +123,7 @@ impl Scripts {
             // A password may look like any other word.
             let shows = |value: &str| is_word(value) && is_plain(value);
             let secret = parameters.iter().any(|value| !shows(value));
-            let mark = match secret {
-                true => "   # REPLACE: possible secrets were left out",
-                false => "",
-            };
+            let mark = if secret { "   # REPLACE: possible secrets were left out" } else { "" };
             let shown = parameters.iter().copied();
             let shown = shown.map(|word| if shows(word) { word } else { "..." });
             words.push(("arguments", format!("[{}]{mark}", listed(shown))));
@@ -159,9 +156,14 @@ impl Scripts {
             for script in scripts.into_iter().filter(|script| !script.used) {
                 let place = Place::new(&script.path, 1);
                 let name = shorten(&name);
-                match script.text.contains("conntrackd") {
-                    true => draft.note(&place, &name, "built in: the nodes replicate forwarded connections without conntrackd"),
-                    false => draft.lost(&place, &name, "no resource in the other files starts this script, so it does not run: add its program as a `[[service]]` if it is needed"),
+                if script.text.contains("conntrackd") {
+                    draft.note(
+                        &place,
+                        &name,
+                        "built in: the nodes replicate forwarded connections without conntrackd",
+                    );
+                } else {
+                    draft.lost(&place, &name, "no resource in the other files starts this script, so it does not run: add its program as a `[[service]]` if it is needed");
                 }
             }
         }

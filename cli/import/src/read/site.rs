@@ -279,13 +279,12 @@ pub(crate) fn read<'a>(
             others.iter().filter(|file| site.tree.uses(file)).map(|file| file.0.to_owned()),
         );
         for file in files.iter().filter(|file| !site.tree.uses(file)) {
-            let why = match is_whole(&file) {
-                true => format!(
+            let why = if is_whole(&file) {
+                format!(
                     "{main_path} differs, and is the one imported: all nodes run the same files"
-                ),
-                false => format!(
-                    "no `include` of {main_path} names it: pass a copy of the whole /etc/nginx"
-                ),
+                )
+            } else {
+                format!("no `include` of {main_path} names it: pass a copy of the whole /etc/nginx")
             };
             site.draft.lost(&Place::new(file.0, 1), "this file", &why);
         }
@@ -301,9 +300,8 @@ fn import_name_servers(site: &mut Site<'_>) {
     let Some(place) = site.resolves.clone() else { return };
     let has_hosts = site.tree.add("/etc/hosts").is_ok();
     resolve_servers(site.draft, &site.tree.read("/etc/hosts").1);
-    let text = String::from_iter(
-        site.tree.texts("/etc/resolv.conf").into_iter().flatten().map(|(_, text)| text),
-    );
+    let text: String =
+        site.tree.texts("/etc/resolv.conf").into_iter().flatten().map(|(_, text)| text).collect();
     let values = |key| {
         text::lines("", &text).filter_map(move |(_, line)| line.strip_prefix(key)).map(str::trim)
     };
@@ -313,9 +311,10 @@ fn import_name_servers(site: &mut Site<'_>) {
     site.draft.dns = servers.take(3).collect();
     if site.draft.dns.is_empty() {
         let why = "no name server was found: pass resolv.conf too, or write `dns` in `[cluster]`";
-        match has_hosts {
-            true => site.draft.guessed(&place, "host names that /etc/hosts lacks", why),
-            false => site.draft.lost(&place, "servers with host names", why),
+        if has_hosts {
+            site.draft.guessed(&place, "host names that /etc/hosts lacks", why);
+        } else {
+            site.draft.lost(&place, "servers with host names", why);
         }
     } else if values("search").chain(values("domain")).next().is_some() {
         // `dns` has no search domains, so carry over the file. It was just read, so it exists.
@@ -327,7 +326,7 @@ fn import_name_servers(site: &mut Site<'_>) {
 fn resolve_servers(draft: &mut Draft, hosts: &str) {
     let mut addresses = BTreeMap::new();
     for (_, line) in text::lines("", hosts) {
-        let words = Vec::from_iter(line.split_whitespace());
+        let words: Vec<_> = line.split_whitespace().collect();
         let Some((Ok(address), names)) =
             words.split_first().map(|(first, names)| (first.parse(), names))
         else {

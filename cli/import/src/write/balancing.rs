@@ -31,7 +31,7 @@ pub(super) fn add_vips(draft: &mut Draft) {
             draft.group(group);
         }
     }
-    let vips = BTreeSet::from_iter(draft.vips().map(|vip| vip.address));
+    let vips: BTreeSet<_> = draft.vips().map(|vip| vip.address).collect();
     draft.balancers.retain(|balancer| vips.contains(&balancer.address));
     add_gateways(draft);
 }

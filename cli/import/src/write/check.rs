@@ -40,8 +40,8 @@ pub(crate) fn check(draft: &mut Draft, text: &str) {
     // Check the listeners without the filter, which may admit only some clients. The filter's
     // conversion has already compared the old and new sets of clients.
     let has_filter = check.cluster.filter.take().is_some();
-    let answers =
-        Vec::from_iter(old.listeners.iter().map(|listener| check.listener(listener, has_filter)));
+    let answers: Vec<_> =
+        old.listeners.iter().map(|listener| check.listener(listener, has_filter)).collect();
     for server in old.servers.iter().filter(|server| server.behind.is_none_or(|at| answers[at])) {
         check.server(server);
     }
@@ -250,9 +250,11 @@ impl Check<'_> {
         };
         let silent =
             self.draft.groups.iter().filter(|group| !group.members.iter().any(is_answered));
-        let vips = Vec::from_iter(silent.filter_map(|group| {
-            Some(group.members.iter().find_map(Member::vip)?.address.to_string())
-        }));
+        let vips: Vec<_> = silent
+            .filter_map(|group| {
+                Some(group.members.iter().find_map(Member::vip)?.address.to_string())
+            })
+            .collect();
         (!vips.is_empty()).then(|| format!("nothing answers at {}", vips.join(", ")))
     }
 
@@ -300,9 +302,14 @@ impl Check<'_> {
                 .vips()
                 .flat_map(|vip| &vip.interface)
                 .any(|own| own.is(interface) || own.device == interface.name);
-            match has_vip {
-                true => self.draft.note(place, &what, "built in: every NIC with a VIP is tracked by carrier and `ping`"),
-                false => self.draft.lost(place, &what, "this interface is no longer tracked, because no imported VIP uses it: to track it, add a `[[node.nic]]` to each node, and add a VIP on that NIC to the group"),
+            if has_vip {
+                self.draft.note(
+                    place,
+                    &what,
+                    "built in: every NIC with a VIP is tracked by carrier and `ping`",
+                );
+            } else {
+                self.draft.lost(place, &what, "this interface is no longer tracked, because no imported VIP uses it: to track it, add a `[[node.nic]]` to each node, and add a VIP on that NIC to the group");
             }
         }
     }

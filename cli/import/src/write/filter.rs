@@ -121,7 +121,7 @@ impl Writer<'_> {
                 );
             }
         }
-        Vec::from_iter(first.map(|size| ("clamp_mss", size.clone())))
+        first.map(|size| ("clamp_mss", size.clone())).into_iter().collect()
     }
 
     /// Reports the rules that were not converted: those of hooks that a node does not filter, and

@@ -25,11 +25,16 @@ pub(super) fn add_vips(draft: &mut Draft, known: &Known) {
         .iter()
         .position(|group| group.members.iter().any(|member| member.vip().is_some()));
     let Some(home) = home.filter(|_| is_certain) else { return };
-    let rules = Vec::from_iter(draft.routing_rules().into_iter().cloned());
+    let rules: Vec<_> = draft.routing_rules().into_iter().cloned().collect();
     let uplink = draft.uplink();
-    let mut sides = Vec::from_iter(rules.iter().flat_map(|rule| {
-        rule.named(Field::In).chain(rule.named(Field::Out)).map(move |interface| (rule, interface))
-    }));
+    let mut sides: Vec<_> = rules
+        .iter()
+        .flat_map(|rule| {
+            rule.named(Field::In)
+                .chain(rule.named(Field::Out))
+                .map(move |interface| (rule, interface))
+        })
+        .collect();
     sides.extend(unnamed_side(draft, &rules, &sides));
     let mut added = 0;
     for (rule, interface) in sides {
@@ -66,7 +71,7 @@ pub(super) fn add_vips(draft: &mut Draft, known: &Known) {
 }
 
 fn lans(draft: &Draft) -> Vec<Net> {
-    Vec::from_iter(draft.vips().map(|vip| Net::usual(vip.address, vip.prefix)))
+    draft.vips().map(|vip| Net::usual(vip.address, vip.prefix)).collect()
 }
 
 /// The inside network to which a rule applies source NAT.

@@ -101,7 +101,8 @@ fn replication_addresses(draft: &mut Draft, resource: &Resource) {
                 .strip_prefix(&stem)
                 .is_some_and(|rest| !rest.starts_with(|c: char| c.is_ascii_digit()))
         });
-        if let (None, [only]) = (&node, &Vec::from_iter(similar.map(|node| node.name.clone()))[..])
+        if let (None, [only]) =
+            (&node, &similar.map(|node| node.name.clone()).collect::<Vec<_>>()[..])
         {
             draft.guessed(
                 &resource.place,

@@ -64,9 +64,10 @@ fn hosts_reach_the_outside_as_the_vip_and_nothing_else_is_forwarded() {
 }
 
 fn with(rule: &str) -> String {
-    match rule.starts_with(['-', '!']) {
-        true => IPTABLES.replace("-A FORWARD -j", &format!("-A FORWARD {rule}\n-A FORWARD -j")),
-        false => NFT.replace("iifname", &format!("{rule}\niifname")),
+    if rule.starts_with(['-', '!']) {
+        IPTABLES.replace("-A FORWARD -j", &format!("-A FORWARD {rule}\n-A FORWARD -j"))
+    } else {
+        NFT.replace("iifname", &format!("{rule}\niifname"))
     }
 }
 
@@ -240,7 +241,7 @@ fn all_rules_are_kept_that_a_node_has_room_for() {
         let lines = (0..count).map(|number| {
             format!("ip daddr 10.6.0.{} tcp dport {} accept", number % 200 + 20, 1000 + number)
         });
-        with(&Vec::from_iter(lines).join("\n"))
+        with(&lines.collect::<Vec<_>>().join("\n"))
     };
     assert_eq!(tables(&text_of(&[PAIR, ("rules", &rules(550))]), "filter").len(), 553);
     let many = rules(1500);

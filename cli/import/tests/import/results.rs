@@ -172,7 +172,7 @@ fn files_are_found_below_a_copied_root() {
             .expect("a cluster file")
             .files;
         has(
-            &String::from_iter(files.into_iter().map(|file| file.path)),
+            &files.into_iter().map(|file| file.path).collect::<String>(),
             &["nginx-files/usr/share/nginx/pages/a.html", "nginx-files/srv/limits"],
         );
     }

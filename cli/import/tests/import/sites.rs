@@ -47,9 +47,10 @@ fn carried(files: Files<'_>, path: &str) -> String {
 fn haproxy_keeps_every_line_that_works_on_a_node() {
     let files = [("keepalived.conf", &*keepalived("haproxy")), ("haproxy.cfg", HAPROXY)];
     let text = carried(&files, "haproxy-files/etc/haproxy/haproxy.cfg");
-    let changed = Vec::from_iter(HAPROXY.lines().zip(text.lines()).filter(|(old, new)| old != new));
+    let changed: Vec<_> =
+        HAPROXY.lines().zip(text.lines()).filter(|(old, new)| old != new).collect();
     assert_eq!(
-        Vec::from_iter(changed.iter().map(|change| change.0.trim())),
+        changed.iter().map(|change| change.0.trim()).collect::<Vec<_>>(),
         ["chroot /var/empty", "user lb", "daemon"]
     );
     assert!(

@@ -107,9 +107,10 @@ impl<'a> Delivery<'a> {
             Ok(())
         });
         // From now on, the first signal ends the command.
-        match interrupted.swap(true, Ordering::Relaxed) {
-            true => result.and(Err(Error::refused("interrupted"))),
-            false => result,
+        if interrupted.swap(true, Ordering::Relaxed) {
+            result.and(Err(Error::refused("interrupted")))
+        } else {
+            result
         }
     }
 

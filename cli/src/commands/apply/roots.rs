@@ -42,9 +42,10 @@ pub(super) fn build(asked: &Apply, cluster: &Cluster, nodes: &[Node]) -> Result<
             let why = format!(
                 "the root file system of {name} is not compared: a node runs an earlier release, and needs `kodo update`"
             );
-            match is_asked || asked.strict {
-                true => return Err(Error::refused(why)),
-                false => eprintln!("note: {why}"),
+            if is_asked || asked.strict {
+                return Err(Error::refused(why));
+            } else {
+                eprintln!("note: {why}");
             }
         } else if is_asked || is_outdated(asked, service, base, nodes)? {
             let deploy = Deploy::build(cluster, service, base, lock.clone(), &mut Steps::new());
@@ -74,8 +75,8 @@ fn is_outdated(
     base: &Path,
     nodes: &[Node],
 ) -> Result<bool, Error> {
-    let roots =
-        Vec::from_iter(nodes.iter().filter_map(|node| reported(&node.status, &service.name)));
+    let roots: Vec<_> =
+        nodes.iter().filter_map(|node| reported(&node.status, &service.name)).collect();
     let Some((root, own)) = roots.first().zip(service.kind.root()) else {
         // A service that is added again would get the root of the image.
         let mut all = nodes.iter().flat_map(|node| &node.status.active);

@@ -57,7 +57,8 @@ pub(super) fn wait(nodes: &[Node], cluster: &Cluster, services: &[&Service]) -> 
     let mut changed_at = Instant::now();
     let is_steady = wait::until(restart_time(cluster), || {
         statuses = self::statuses(nodes);
-        let states = Vec::from_iter(services.iter().map(|service| state(&statuses, &service.name)));
+        let states: Vec<_> =
+            services.iter().map(|service| state(&statuses, &service.name)).collect();
         let starting = states.iter().position(|state| *state == GroupState::Starting);
         if starting.is_some() || states != known {
             changed_at = Instant::now();

@@ -143,10 +143,8 @@ impl Trial {
 
     fn hear(&mut self, now: Duration, payload: &[u8]) {
         if let Some(frame) = Frame::decode(payload) {
-            self.other = match frame.run == self.run {
-                true => Other::Itself,
-                false => Other::Cable(frame.tally),
-            };
+            self.other =
+                if frame.run == self.run { Other::Itself } else { Other::Cable(frame.tally) };
             self.left = frame.over && frame.run != self.run;
             let first = match self.numbers {
                 Some((run, first, _)) if run == frame.run => first,

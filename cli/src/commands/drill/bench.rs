@@ -193,9 +193,12 @@ impl Bench<'_> {
 
     /// Waits until a group is on a node.
     fn await_move(&self, group: &str, node: &Node) -> Outcome {
-        self.expect(|| match holder(&status(node)?, group) == Some(&node.name) {
-            true => Ok(()),
-            false => Err(format!("{group} is not on {}", node.name)),
+        self.expect(|| {
+            if holder(&status(node)?, group) == Some(&node.name) {
+                Ok(())
+            } else {
+                Err(format!("{group} is not on {}", node.name))
+            }
         })
     }
 
@@ -253,27 +256,33 @@ impl Bench<'_> {
             let wish = group.placement.as_ref().and_then(|facts| facts.prefer.as_ref());
             let once = !wish.is_some_and(|wish| !wish.once && wish.node == home.name);
             let ordered = status(home).and_then(|status| {
-                match once && holder(&status, &group.name) == Some(&home.name) {
-                    true => Ok(()),
-                    false => order(
+                if once && holder(&status, &group.name) == Some(&home.name) {
+                    Ok(())
+                } else {
+                    order(
                         home,
                         &Order::Move { group: group.name.clone(), node: home.name.clone(), once },
-                    ),
+                    )
                 }
             });
             moves.push((&group.name, home, ordered));
         }
-        let failures = Vec::from_iter(moves.into_iter().filter_map(|(group, home, ordered)| {
-            let why = ordered.and_then(|()| self.await_move(group, home)).err()?;
-            Some(format!(
-                "{group} is not moved back: {why}\n  try: later, `kodo move --once {group} {}`",
-                home.name
-            ))
-        }));
-        match failures.is_empty() {
-            true if self.report.steps.iter().all(|step| step.passed) => self.settle(),
-            true => Ok(()),
-            false => Err(failures.join("\n")),
+        let failures: Vec<_> = moves
+            .into_iter()
+            .filter_map(|(group, home, ordered)| {
+                let why = ordered.and_then(|()| self.await_move(group, home)).err()?;
+                Some(format!(
+                    "{group} is not moved back: {why}\n  try: later, `kodo move --once {group} {}`",
+                    home.name
+                ))
+            })
+            .collect();
+        if !failures.is_empty() {
+            Err(failures.join("\n"))
+        } else if self.report.steps.iter().all(|step| step.passed) {
+            self.settle()
+        } else {
+            Ok(())
         }
     }
 }

@@ -153,7 +153,8 @@ fn plan_steps<'a>(bench: &mut Bench<'a>) -> Vec<Step<'a>> {
 fn report_untested(bench: &mut Bench<'_>, steps: &[Step<'_>]) {
     for node_steps in steps.chunk_by(|one, other| one.node.name == other.node.name) {
         let node = node_steps[0].node;
-        let pulled = Vec::from_iter(node_steps.iter().map(|step| step.pulled.name())).join(", ");
+        let pulled =
+            node_steps.iter().map(|step| step.pulled.name()).collect::<Vec<_>>().join(", ");
         let note = format!("{}: {pulled}; that needs a hand (--by-hand)", node.name);
         bench.report.untested.push(note);
     }

@@ -134,7 +134,7 @@ impl Step {
             self.node,
             self.name
         );
-        head + &String::from_iter(details.map(|line| format!("          {line}\n")))
+        head + &details.map(|line| format!("          {line}\n")).collect::<String>()
     }
 }
 

@@ -86,9 +86,10 @@ fn crash(
     };
     let has_bmc =
         bench.cluster.nodes.iter().any(|other| other.name == node.name && !other.fences.is_empty());
-    let recovery = match has_bmc {
-        true => format!("`kodo fence {} reboot --file {}`", node.name, bench.asked.file.display()),
-        false => "press its reset button, or switch its power off and on".to_owned(),
+    let recovery = if has_bmc {
+        format!("`kodo fence {} reboot --file {}`", node.name, bench.asked.file.display())
+    } else {
+        "press its reset button, or switch its power off and on".to_owned()
     };
     bench.wait(patience, is_back, |_| {
         format!(

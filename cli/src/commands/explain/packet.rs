@@ -102,9 +102,9 @@ pub(crate) fn run(asked: &Arguments, cluster_file: &Path) -> Result<(), Error> {
         follow(&cluster, node, packet, asked.port.as_deref()).map_err(Error::refused)?;
     let printed = |rule: &Rule| format!("{} {}", rule.matches, rule.action).trim().to_owned();
     if asked.json {
-        let rules = Vec::from_iter(rules.iter().map(|rule| {
+        let rules: Vec<_> = rules.iter().map(|rule| {
             json!({"chain": hook(rule.chain).0, "line": rule.line, "reason": rule.reason, "rule": printed(rule)})
-        }));
+        }).collect();
         return print(&format!(
             "{:#}\n",
             json!({"node": node.name, "port": port, "rules": rules, "fate": fate, "text": text})

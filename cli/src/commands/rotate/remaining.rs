@@ -47,7 +47,7 @@ pub(super) fn describe(cluster: &Cluster, has_new_authority: bool) -> String {
     let enrol = if cluster.enrolled { "Run `kodo enrol` again.\n" } else { "" };
     format!(
         "{enrol}Only you can change these; run `kodo apply` afterwards:\n{}",
-        String::from_iter(rows)
+        rows.collect::<String>()
     )
 }
 

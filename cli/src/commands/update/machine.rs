@@ -264,9 +264,10 @@ impl Machine {
         let Some(report) = report.filter(|_| !self.nodes.iter().any(busy)) else {
             return self.enter(now, Phase::Choose);
         };
-        let staged = match report.guarded {
-            true => report.next.as_ref() == Some(&self.goal.image),
-            false => self.nodes[n].uploaded && report.trial == Some(Trial::Next),
+        let staged = if report.guarded {
+            report.next.as_ref() == Some(&self.goal.image)
+        } else {
+            self.nodes[n].uploaded && report.trial == Some(Trial::Next)
         };
         let forced = self.goal.accept_outage;
         match self.phase {
@@ -283,9 +284,10 @@ impl Machine {
             Phase::Draining(_, held_at) => {
                 let held_at = if report.holds { now } else { held_at };
                 self.phase = Phase::Draining(n, held_at);
-                match now >= held_at + PROOF || now >= self.since + ANSWER {
-                    true => self.enter(now, Phase::Leave(n)),
-                    false => Some(Action::Wait(format!("{} hands over its groups", report.name))),
+                if now >= held_at + PROOF || now >= self.since + ANSWER {
+                    self.enter(now, Phase::Leave(n))
+                } else {
+                    Some(Action::Wait(format!("{} hands over its groups", report.name)))
                 }
             }
             Phase::Leave(_) if report.guarded && !self.goal.served && !staged => {
@@ -338,12 +340,13 @@ impl Machine {
             Some(_) if waited >= ANSWER => return self.enter(now, Phase::Leave(n)),
             Some(_) | None => "reboots",
         };
-        Some(match waited < BOOT {
-            true => Action::Wait(format!("{name} {what}")),
-            false => Action::Fail(
+        Some(if waited < BOOT {
+            Action::Wait(format!("{name} {what}"))
+        } else {
+            Action::Fail(
                 Error::refused(format!("{name} is not back after 30 minutes"))
                     .hint("look at its console"),
-            ),
+            )
         })
     }
 
@@ -414,9 +417,10 @@ impl Machine {
                 let patience = if node.switched || recent { BOOT } else { ANSWER };
                 let what = format!("{name} does not answer");
                 let advice = "power it on; or name only the other nodes, with --accept-outage";
-                return Some(match lasted < patience {
-                    true => Action::Wait(what),
-                    false => Action::Unreachable(Error::unknown(what).hint(advice)),
+                return Some(if lasted < patience {
+                    Action::Wait(what)
+                } else {
+                    Action::Unreachable(Error::unknown(what).hint(advice))
                 });
             }
             Condition::NoDisk if lasted < RECOVER => {
@@ -449,11 +453,12 @@ impl Machine {
             }
             Condition::Outdated => return None,
         };
-        Some(match lasted < patience {
-            true => Action::Wait(format!("{name} {what}")),
-            false => Action::Fail(
+        Some(if lasted < patience {
+            Action::Wait(format!("{name} {what}"))
+        } else {
+            Action::Fail(
                 Error::refused(format!("{name} {what}")).hint(format!("kodo log --node {name}")),
-            ),
+            )
         })
     }
 }

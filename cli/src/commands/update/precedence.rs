@@ -113,9 +113,9 @@ impl Configuration {
                         || (&active.file, &active.files) != (&self.active.file, &self.active.files))
             })
         };
-        let nodes = Vec::from_iter(statuses.iter().filter(wins));
+        let nodes: Vec<_> = statuses.iter().filter(wins).collect();
         let Some(file) = nodes.first().map(|status| &status.file) else { return String::new() };
-        let names = and(&Vec::from_iter(nodes.iter().map(|status| &status.node)));
+        let names = and(&nodes.iter().map(|status| &status.node).collect::<Vec<_>>());
         let (verb, when) =
             if is_installed { ("is", "") } else { ("will be", " after this update") };
         format!(

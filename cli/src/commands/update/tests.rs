@@ -84,7 +84,7 @@ impl World {
         node.new |= std::mem::take(&mut node.staged);
         node.up_at = up_at;
         node.disk_at = disk_at;
-        node.boots = node.boots + 1;
+        node.boots += 1;
         node.leaves_at = None;
         node.cancelled = false;
         if node.new && self.quality == Quality::Panics {

@@ -57,9 +57,10 @@ pub(super) fn run(
 /// The archive gets its name only when all of it is on the disk.
 fn export(session: &mut Session<'_>, file: &str, stop: bool) -> Result<Summary, Error> {
     if file == PIPE {
-        return match io::stdout().is_terminal() {
-            true => Err(Error::usage("an archive is not written to a terminal")),
-            false => session.run(|session| session.download(stop, &mut io::stdout().lock())),
+        return if io::stdout().is_terminal() {
+            Err(Error::usage("an archive is not written to a terminal"))
+        } else {
+            session.run(|session| session.download(stop, &mut io::stdout().lock()))
         };
     }
     if Path::new(file).symlink_metadata().is_ok() {

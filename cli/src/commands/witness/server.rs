@@ -427,10 +427,7 @@ impl Client {
         }
         for (node, side) in words.iter().filter(|new| !self.told.contains(new)) {
             let others = side.without(*node).iter().map(|n| self.node(n)).join(", ");
-            let others = match others.is_empty() {
-                true => others,
-                false => format!(" with {others}"),
-            };
+            let others = if others.is_empty() { others } else { format!(" with {others}") };
             let text = format!("votes for {}{others} from now on", self.node(*node));
             lines.push(self.line(Level::Alert, &text));
         }

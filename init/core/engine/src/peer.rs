@@ -400,10 +400,12 @@ impl Peer {
                 *newest = seq;
                 incarnation.heard_at[path.index()] = Some(now);
                 incarnation.heard = incarnation.heard.max(seq);
-                match arrival.echoes.is_some() {
-                    false => Standpoint::Stale { doubtful: false },
-                    true if seq <= incarnation.believed => Standpoint::Echo,
-                    true => Standpoint::News,
+                if arrival.echoes.is_none() {
+                    Standpoint::Stale { doubtful: false }
+                } else if seq <= incarnation.believed {
+                    Standpoint::Echo
+                } else {
+                    Standpoint::News
                 }
             }
             _ => self.audition(arrival),

@@ -260,9 +260,10 @@ impl Scene<'_> {
     fn here(&self, group: usize) -> NodeSet {
         let state = &self.states[group];
         let planned = state.planned.both(self.nodes.members);
-        match planned.is_empty() || self.groups[group].clones.is_some() {
-            true => planned.union(state.holders.both(self.nodes.members)),
-            false => planned,
+        if planned.is_empty() || self.groups[group].clones.is_some() {
+            planned.union(state.holders.both(self.nodes.members))
+        } else {
+            planned
         }
     }
 
@@ -288,10 +289,7 @@ impl Scene<'_> {
         let Some(clone) = self.groups[group].optional_clone else { return NodeSet::EMPTY };
         let clone = &self.states[clone.index()];
         let served = clone.running.minus(clone.banned).both(self.nodes.reachable);
-        match served.both(self.permitted(group)).is_empty() {
-            true => NodeSet::EMPTY,
-            false => clone.banned,
-        }
+        if served.both(self.permitted(group)).is_empty() { NodeSet::EMPTY } else { clone.banned }
     }
 
     /// Nodes that neither the file nor the group's own state bars it from.
@@ -399,10 +397,7 @@ fn untouched(scene: &Scene<'_>, group: usize, room: &mut Room) -> Placed {
     for node in nodes.iter() {
         room.take(node, scene.groups[group].weight);
     }
-    let step = match nodes.is_empty() {
-        true => Step::Nowhere,
-        false => Step::Stay,
-    };
+    let step = if nodes.is_empty() { Step::Nowhere } else { Step::Stay };
     Placed { nodes, step }
 }
 

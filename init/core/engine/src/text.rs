@@ -172,10 +172,7 @@ impl<W: Write> Text<'_, W> {
             }
             Event::CutOff { group, yes } => {
                 self.group(group)?;
-                self.put(match yes {
-                    true => ": this node reaches no server of a balancer or route, and another node does: it gives way; see `kodo balancer` here",
-                    false => ": this node takes clients again: no other node reaches more servers",
-                })
+                self.put(if yes {": this node reaches no server of a balancer or route, and another node does: it gives way; see `kodo balancer` here"} else {": this node takes clients again: no other node reaches more servers"})
             }
             Event::Unguarded { group, granted } => {
                 self.group(group)?;
@@ -325,12 +322,10 @@ impl<W: Write> Text<'_, W> {
             }
             Event::Failed { resource, failures, threshold } => {
                 self.resource(resource)?;
-                match failures > threshold {
-                    true => write!(
-                        self.out,
-                        ": failed ({failures} times; the threshold is {threshold})"
-                    ),
-                    false => write!(self.out, ": failed ({failures} of {threshold})"),
+                if failures > threshold {
+                    write!(self.out, ": failed ({failures} times; the threshold is {threshold})")
+                } else {
+                    write!(self.out, ": failed ({failures} of {threshold})")
                 }
             }
             Event::Recovered { resource } => {
@@ -565,10 +560,9 @@ impl<W: Write> Text<'_, W> {
                 self.put(if on { "standby " } else { "online " })?;
                 self.node(node)
             }
-            Command::Maintenance(on) => self.put(match on {
-                true => "maintenance on",
-                false => "maintenance off",
-            }),
+            Command::Maintenance(on) => {
+                self.put(if on { "maintenance on" } else { "maintenance off" })
+            }
             Command::Manage(group, on) => {
                 self.put(if on { "manage " } else { "unmanage " })?;
                 self.group(group)

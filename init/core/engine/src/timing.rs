@@ -42,10 +42,7 @@ pub fn is_too_slow(lease: Now, keepalive: Now, interval: Now) -> bool {
 
 /// How many heartbeats in a row may get lost on every path before a healthy holder's lease ends.
 pub fn spare_beats(lease: Now, keepalive: Now) -> u128 {
-    let confirmed = match wants_answers(lease, keepalive) {
-        true => ANSWER,
-        false => keepalive,
-    };
+    let confirmed = if wants_answers(lease, keepalive) { ANSWER } else { keepalive };
     let beats = lease.saturating_sub(confirmed).as_nanos() / keepalive.as_nanos().max(1);
     beats.saturating_sub(1)
 }

@@ -75,10 +75,7 @@ impl Node {
         };
         let groups = self.select(movable);
         let waits = engine.role() == MemberState::Member && groups.contains(&true);
-        match waits {
-            true => self.hand_over(halt, false, groups),
-            false => self.depart(halt),
-        }
+        if waits { self.hand_over(halt, false, groups) } else { self.depart(halt) }
     }
 
     /// Why a guarded reboot would be refused now, if it would be.

@@ -433,10 +433,7 @@ impl Node {
                 let class = self.classify(&event);
                 self.log.write_with(self.now, class, |out| {
                     event.text(config, out)?;
-                    match ill {
-                        true => write!(out, ": {why}"),
-                        false => Ok(()),
-                    }
+                    if ill { write!(out, ": {why}") } else { Ok(()) }
                 });
             }
         }

@@ -105,9 +105,8 @@ impl Node {
             self.announce(resource);
         }
         let group = self.group_of(resource).filter(|id| self.may_overlap(*id));
-        let other = group.and_then(|group| match opens {
-            true => self.engine.predecessor(group),
-            false => self.engine.successor(group),
+        let other = group.and_then(|group| {
+            if opens { self.engine.predecessor(group) } else { self.engine.successor(group) }
         });
         // A gate that opens again for a VIP that is up does not begin a move.
         let known = self.gate && opens != (self.vips[n] == Vip::Up);
@@ -411,9 +410,10 @@ impl Node {
     /// The hardware address of a node on the port at which a VIP's clients arrive. `None` if the node is
     /// behind a router, or if the clients arrive at several nodes or ports.
     fn address_of(&self, node: NodeId, vip: VipIndex) -> Option<[u8; 6]> {
-        let port = match self.is_routed(vip) {
-            true => self.config.uplink.filter(|_| !self.is_anycast(vip))?,
-            false => self.port_of(vip)?,
+        let port = if self.is_routed(vip) {
+            self.config.uplink.filter(|_| !self.is_anycast(vip))?
+        } else {
+            self.port_of(vip)?
         };
         let port = self.config.heard_on[usize::from(port.0)];
         self.neighbours[node.index()][usize::from(port.0)]

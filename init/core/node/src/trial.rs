@@ -515,10 +515,11 @@ impl Node {
         let is_checked = |service: &ServiceIndex| self.supervisor.config(*service).probe.is_some();
         self.trial.watched = tried;
         self.trial.unproven = tried.iter().filter(is_checked).collect();
-        match outdated.is_empty() {
-            true => self.watch(subject),
+        if outdated.is_empty() {
+            self.watch(subject);
+        } else {
             // The services' own timeouts limit it.
-            false => self.enter(subject, Phase::Restarting, Now::MAX),
+            self.enter(subject, Phase::Restarting, Now::MAX);
         }
     }
 

@@ -269,9 +269,10 @@ impl Config {
             && running.supervisor.services.len() <= self.supervisor.services.len()
             && old.vips.count() <= new.vips.count();
         let mut slots = running.resources.iter().zip(&self.resources);
-        match kept && self.is_whole() && slots.all(|(was, is)| was == is) {
-            true => Ok(()),
-            false => Err(Unfit::Tables),
+        if kept && self.is_whole() && slots.all(|(was, is)| was == is) {
+            Ok(())
+        } else {
+            Err(Unfit::Tables)
         }
     }
 }

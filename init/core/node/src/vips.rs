@@ -77,9 +77,10 @@ impl Node {
     /// A machine outside the cluster answers for an address of the VIP.
     pub(crate) fn vip_taken(&mut self, vip: VipIndex, address: IpAddr, mac: Mac) {
         let young = self.netstack.is_young(self.now, vip);
-        let what = match self.netstack.announces(vip, address) && !young {
-            true => "has two owners on the LAN",
-            false => "is not bound here until that machine is gone",
+        let what = if self.netstack.announces(vip, address) && !young {
+            "has two owners on the LAN"
+        } else {
+            "is not bound here until that machine is gone"
         };
         let remedy = "; power that host off or give it another address";
         self.log_rival(address, mac, what, remedy);

@@ -68,10 +68,7 @@ impl Promotion {
 
     /// Promotes or demotes an instance that has no hooks for it.
     pub(crate) fn note(&mut self, promoted: bool, ready: bool) -> Follows {
-        *self = match promoted && ready {
-            true => Promotion::Promoted,
-            false => Promotion::Plain,
-        };
+        *self = if promoted && ready { Promotion::Promoted } else { Promotion::Plain };
         Follows::Say(match (promoted, ready) {
             (false, _) => Word::Demoted,
             (true, true) => Word::Promoted,
@@ -96,10 +93,7 @@ impl Promotion {
             _ => until,
         };
         *self = Promotion::Demoting { asked, until, again: None };
-        match doubt || at_once {
-            true => Follows::Kill,
-            false => Follows::Nothing,
-        }
+        if doubt || at_once { Follows::Kill } else { Follows::Nothing }
     }
 
     /// Handles the result of a hook of a ready instance. `promote_by` is the deadline of a

@@ -509,10 +509,7 @@ fn a_demotion_that_fails_or_hangs_is_finished_by_a_kill() {
     for hangs in [false, true] {
         let mut story = promoted();
         story.demote(100, false);
-        let doubt = match hangs {
-            true => story.timer(1_100),
-            false => story.did(200, Did::Demote, Err(())),
-        };
+        let doubt = if hangs { story.timer(1_100) } else { story.did(200, Did::Demote, Err(())) };
         assert_eq!(doubt, seen(&[Kill(WEB)], &[Failed(WEB, FailedWhy::Role)]));
         // the hook that the kill ended has failed before it
         assert_eq!(story.did(1_110, Did::Demote, Err(())), seen(&[], &[]));

@@ -84,9 +84,8 @@ impl Status {
                 .cloned()
                 .map_or_else(|| Reason::Unknown.of("", text.clone()), rated)
         });
-        let known = Vec::from_iter(
-            known.filter(|old| judged.problems.iter().all(|new| new.text != old.text)),
-        );
+        let known: Vec<_> =
+            known.filter(|old| judged.problems.iter().all(|new| new.text != old.text)).collect();
         self.set_problems(known);
         self.prefer_problems(&judged.problems);
         self

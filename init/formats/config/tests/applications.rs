@@ -92,7 +92,7 @@ fn probable_mistakes_get_a_warning() {
 fn service_may_have_32_jobs() {
     let with = |count| {
         let job = |n| format!("{{ name = 'j{n}', schedule = '@daily', command = ['php'] }},");
-        parse("probe =", &format!("job = [{}]\nprobe =", String::from_iter((0..count).map(job))))
+        parse("probe =", &format!("job = [{}]\nprobe =", (0..count).map(job).collect::<String>()))
     };
     assert!(with(32).is_ok() && with(33).is_err());
 }

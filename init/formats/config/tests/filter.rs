@@ -83,9 +83,8 @@ fn from_narrows_a_listener_and_changes_the_hash() {
         service("") + "[filter]\nallow = [{ tcp = [1] }]",
         service("") + "[filter]\ndeny = [{ tcp = [1] }]",
     ];
-    let hashes = std::collections::BTreeSet::from_iter(
-        variants.iter().map(|tables| gateway(tables).unwrap().file_hash()),
-    );
+    let hashes: std::collections::BTreeSet<_> =
+        variants.iter().map(|tables| gateway(tables).unwrap().file_hash()).collect();
     assert_eq!(hashes.len(), variants.len());
 }
 
@@ -119,12 +118,11 @@ fn rules_that_never_match_or_undo_admin_from_give_a_warning() {
     ] {
         let notes = gateway(&format!("{head}{tables}")).unwrap().notes;
         let known = gateway(head).unwrap().notes;
-        let new = Vec::from_iter(
-            notes
-                .iter()
-                .map(|note| &note.message)
-                .filter(|new| known.iter().all(|note| note.message != **new)),
-        );
+        let new: Vec<_> = notes
+            .iter()
+            .map(|note| &note.message)
+            .filter(|new| known.iter().all(|note| note.message != **new))
+            .collect();
         assert!(
             new.len() == usize::from(warning.is_some())
                 && new.iter().zip(warning).all(|(new, text)| new.contains(text)),

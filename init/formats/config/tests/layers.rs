@@ -56,12 +56,12 @@ fn leading_paths(text: &str) -> Vec<String> {
 fn imports(module: &str, source: &str) -> Vec<String> {
     let code = source.split("#[cfg(test)]\nmod tests {").next().unwrap();
     let lines = code.lines().filter(|line| !line.trim_start().starts_with("//"));
-    let code = String::from_iter(lines.flat_map(|line| [line, "\n"]));
-    let mut found = Vec::from_iter(code.split("crate::").skip(1).flat_map(leading_paths));
-    let mut ancestors = Vec::from_iter(module.split("::"));
+    let code: String = lines.flat_map(|line| [line, "\n"]).collect();
+    let mut found: Vec<_> = code.split("crate::").skip(1).flat_map(leading_paths).collect();
+    let mut ancestors: Vec<_> = module.split("::").collect();
     for steps in 1..=ancestors.len() {
         ancestors.pop();
-        let prefix = String::from_iter(ancestors.iter().flat_map(|name| [name, "::"]));
+        let prefix: String = ancestors.iter().flat_map(|name| [name, "::"]).collect();
         let paths = code
             .split(&"super::".repeat(steps))
             .skip(1)

@@ -342,7 +342,7 @@ fn sysctls_are_written_either_way_and_a_listeners_port_is_reserved() {
     ]
     .map(parse);
     assert!(dotted.file_hash() == quoted.file_hash() && dotted.file_hash() != plain.file_hash());
-    let all =
-        Vec::from_iter(dotted.sysctls().iter().map(|(name, value)| format!("{name}={value}")));
+    let all: Vec<_> =
+        dotted.sysctls().iter().map(|(name, value)| format!("{name}={value}")).collect();
     assert_eq!(all, ["net.core.somaxconn=1024", "net.ipv4.ip_local_reserved_ports=11211"]);
 }

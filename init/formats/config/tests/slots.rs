@@ -51,7 +51,7 @@ fn what_is_new_comes_last_and_what_was_there_stays() {
     assert_eq!(names(&next), ["more1", "web", "vip1", "vip"]);
     let slots = next.assign_slots(&running).unwrap();
     assert_eq!(names(&next), ["web", "vip", "more1", "vip1"]);
-    assert_eq!(slots, ServiceSlots::from_iter([ServiceId(1), ServiceId(0)]));
+    assert_eq!(slots, [ServiceId(1), ServiceId(0)].into_iter().collect::<ServiceSlots>());
     assert_eq!(members(&next, 0), ["more1", "vip1"]);
     assert_eq!(members(&next, 1), ["web", "vip"]);
     assert_eq!(next.supervisor.services[1].name, "more1");

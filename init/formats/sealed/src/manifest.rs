@@ -56,9 +56,10 @@ impl Manifest {
     /// # Errors
     /// If it has another key or form.
     pub fn kept_for_any_image(sealed: Vec<u8>, keys: &[Key]) -> Result<Manifest, Unopened> {
-        match sealed.starts_with(KEPT_ROOTS.magic) {
-            true => KEPT_ROOTS.open_any(keys, sealed).map(|(_, both)| with_roots(both)),
-            false => KEPT.open_any(keys, sealed).map(|(_, manifest)| unpacked(manifest)),
+        if sealed.starts_with(KEPT_ROOTS.magic) {
+            KEPT_ROOTS.open_any(keys, sealed).map(|(_, both)| with_roots(both))
+        } else {
+            KEPT.open_any(keys, sealed).map(|(_, manifest)| unpacked(manifest))
         }
     }
 }
@@ -96,9 +97,10 @@ impl AnyUpdate {
         if sealed.starts_with(SEALED_ROOTS.magic) {
             return SEALED_ROOTS.open(keys, running, sealed).map(with_roots).map(AnyUpdate::Listed);
         }
-        match sealed.starts_with(SEALED.magic) {
-            true => SEALED.open(keys, running, sealed).map(unpacked).map(AnyUpdate::Listed),
-            false => Update::open(sealed, keys, running).map(AnyUpdate::Inline),
+        if sealed.starts_with(SEALED.magic) {
+            SEALED.open(keys, running, sealed).map(unpacked).map(AnyUpdate::Listed)
+        } else {
+            Update::open(sealed, keys, running).map(AnyUpdate::Inline)
         }
     }
 
@@ -110,9 +112,10 @@ impl AnyUpdate {
         if sealed.starts_with(KEPT_ROOTS.magic) {
             return KEPT_ROOTS.open(keys, image, sealed).map(with_roots).map(AnyUpdate::Listed);
         }
-        match sealed.starts_with(KEPT.magic) {
-            true => KEPT.open(keys, image, sealed).map(unpacked).map(AnyUpdate::Listed),
-            false => Update::kept(sealed, keys, image).map(AnyUpdate::Inline),
+        if sealed.starts_with(KEPT.magic) {
+            KEPT.open(keys, image, sealed).map(unpacked).map(AnyUpdate::Listed)
+        } else {
+            Update::kept(sealed, keys, image).map(AnyUpdate::Inline)
         }
     }
 

@@ -180,11 +180,12 @@ impl Incoming {
             return Err("parts of the image are missing: send it again".to_owned());
         }
         let known = |mac: Hmac<Sha256>| mac.verify_slice(&self.label.mac).is_ok();
-        match self.macs.into_iter().any(known) {
-            true => Ok(self.label),
-            false => Err("the image's signature is wrong: it is damaged, or it was built with \
+        if self.macs.into_iter().any(known) {
+            Ok(self.label)
+        } else {
+            Err("the image's signature is wrong: it is damaged, or it was built with \
                           another cluster's key"
-                .to_owned()),
+                .to_owned())
         }
     }
 }

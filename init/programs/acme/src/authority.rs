@@ -138,9 +138,9 @@ impl Client {
         key: &[u8],
         is_retired: bool,
     ) -> Result<(Account, Option<Vec<u8>>)> {
-        let contact =
-            Vec::from_iter(setup.account.contact.iter().map(|address| format!("mailto:{address}")));
-        let contact = Vec::from_iter(contact.iter().map(String::as_str));
+        let contact: Vec<_> =
+            setup.account.contact.iter().map(|address| format!("mailto:{address}")).collect();
+        let contact: Vec<_> = contact.iter().map(String::as_str).collect();
         let found = if key.is_empty() { None } else { self.find(setup, key).await? };
         if let Some(mut account) = found {
             if !contact.is_empty() {
@@ -249,7 +249,7 @@ pub(crate) async fn order(
     names: &[String],
     former: Option<&str>,
 ) -> Result<Identity> {
-    let names = Vec::from_iter(names.iter().cloned().map(Identifier::Dns));
+    let names: Vec<_> = names.iter().cloned().map(Identifier::Dns).collect();
     let mut replacing = None;
     if let Some(former) = former.and_then(identifier) {
         // The authority may lack ARI, or know of another replacement (RFC 9773, 5).

@@ -95,8 +95,8 @@ fn report(node: &Node, known: &Known, wanted: &Wanted) -> AcmeCertificate {
         .as_ref()
         .filter(|_| is_due)
         .map(|why| format!("its order failed: {why}"));
-    let problems =
-        Vec::from_iter([expiry, failure, known.facts.trouble.clone()].into_iter().flatten());
+    let problems: Vec<_> =
+        [expiry, failure, known.facts.trouble.clone()].into_iter().flatten().collect();
     let lacks = |peer: &&String| {
         known
             .theirs

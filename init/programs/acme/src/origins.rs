@@ -29,7 +29,7 @@ fn digest(bytes: &[u8]) -> Digest {
 }
 
 fn digest_of_keys(keys: &[Key]) -> Digest {
-    digest(&Vec::from_iter(keys.iter().flat_map(|key| key.0)))
+    digest(&keys.iter().flat_map(|key| key.0).collect::<Vec<_>>())
 }
 
 impl Origins {

@@ -145,7 +145,7 @@ impl Record {
         let attempt = self.advance_attempt(subject);
         let kept = Some(attempt.next_at).filter(|at| *at <= earliest + WEEK);
         attempt.next_at = earliest.max(kept.unwrap_or(0));
-        attempt.failures = attempt.failures + 1;
+        attempt.failures += 1;
         attempt.error =
             Some(why.chars().filter(|letter| matches!(letter, ' '..='~')).take(300).collect());
     }
@@ -193,7 +193,7 @@ impl State {
     /// Stores a new account key, and counts it so that it wins a merge.
     pub(crate) fn replace_account(&mut self, key: Vec<u8>) {
         self.account = key;
-        self.origins.accounts = self.origins.accounts + 1;
+        self.origins.accounts += 1;
     }
 
     /// Copies the newest valid certificate for `subject` to `proxy`, if another proxy's record has
@@ -307,7 +307,7 @@ mod tests {
             0 => record.succeed(now, SHOP, (now, now + 90 * DAY), String::new()),
             _ => record.fail(SHOP, "refused", now),
         });
-        let minutes = Vec::from_iter(renewals[1..8].iter().map(|at| (at - renewals[1]) / 60));
+        let minutes: Vec<_> = renewals[1..8].iter().map(|at| (at - renewals[1]) / 60).collect();
         assert_eq!(minutes, [0, 1, 5, 21, 85, 341, 1061]);
         assert_eq!(
             orders(3, |record, now| record.fail(SHOP, "rate limit", now + 2 * DAY)),
@@ -398,7 +398,7 @@ mod tests {
 
     #[test]
     fn rotation_retires_the_secrets_when_the_old_key_is_gone() {
-        let keys = |bytes: &[u8]| Vec::from_iter(bytes.iter().map(|byte| Key([*byte; 32])));
+        let keys = |bytes: &[u8]| bytes.iter().map(|byte| Key([*byte; 32])).collect::<Vec<_>>();
         let mut state = with("shop", 0, &keys(&[1]));
         let new = keys(&[2]);
         let is_due = |bytes: &[u8]| state.due_at("shop", SHOP, &keys(bytes)) < 0;

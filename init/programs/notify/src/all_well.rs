@@ -45,12 +45,11 @@ impl AllWell {
             subject: String::new(),
             peer: String::new(),
             duration_ms: None,
-            text: match status.problems.is_empty() {
-                true => "the cluster is healthy".to_owned(),
-                false => {
-                    "the cluster is healthy, except that a delivery to this channel had failed"
-                        .to_owned()
-                }
+            text: if status.problems.is_empty() {
+                "the cluster is healthy".to_owned()
+            } else {
+                "the cluster is healthy, except that a delivery to this channel had failed"
+                    .to_owned()
             },
         };
         Alert::new(&status.cluster, &event, &[])

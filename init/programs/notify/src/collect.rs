@@ -164,7 +164,7 @@ impl Collector {
         Alert::new(
             &status.cluster,
             &cause,
-            &Vec::from_iter(failure.cloned().into_iter().chain(batch)),
+            &failure.cloned().into_iter().chain(batch).collect::<Vec<_>>(),
         )
     }
 

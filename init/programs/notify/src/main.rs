@@ -67,7 +67,7 @@ fn run() -> Result<(), Box<dyn std::error::Error>> {
     }
     let servers = setup.monitoring.syslog.iter();
     let queues = LazyCell::new(|| {
-        Vec::from_iter(servers.map(|server| Queue::start(server, &setup.node, &parent)))
+        servers.map(|server| Queue::start(server, &setup.node, &parent)).collect::<Vec<_>>()
     });
     while let Some((requests, _)) = pid1.receive()? {
         let batch = Arc::new((requests, text::now_ms()));

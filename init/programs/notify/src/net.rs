@@ -13,7 +13,8 @@ use crate::limits::{ACKNOWLEDGEMENT_LOOK, KEEPALIVE, NETWORK_TIMEOUT};
 
 /// The addresses of a server; at least one. Names are resolved anew for each connection.
 pub(crate) fn resolve(server: &Server) -> io::Result<Vec<SocketAddr>> {
-    let found = (server.host.as_str(), server.port).to_socket_addrs().map(Vec::from_iter);
+    let found =
+        (server.host.as_str(), server.port).to_socket_addrs().map(Iterator::collect::<Vec<_>>);
     found.ok().filter(|found| !found.is_empty()).ok_or_else(|| {
         io::Error::other("cannot resolve the name; check it, and `dns` in [cluster]")
     })
@@ -29,9 +30,10 @@ pub(crate) fn reachable_address(server: &Server) -> io::Result<SocketAddr> {
 
 /// Opens a UDP socket that is connected to `to`.
 pub(crate) fn connect_udp(to: SocketAddr) -> io::Result<UdpSocket> {
-    let socket = match to.is_ipv4() {
-        true => UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?,
-        false => UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))?,
+    let socket = if to.is_ipv4() {
+        UdpSocket::bind((Ipv4Addr::UNSPECIFIED, 0))?
+    } else {
+        UdpSocket::bind((Ipv6Addr::UNSPECIFIED, 0))?
     };
     socket.connect(to).map(|()| socket)
 }

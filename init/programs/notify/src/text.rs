@@ -6,9 +6,10 @@ use std::time::SystemTime;
 pub(crate) fn line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
     for character in text.chars() {
-        match character.is_control() || matches!(character, '\u{2028}' | '\u{2029}') {
-            true => line.extend(character.escape_default()),
-            false => line.push(character),
+        if character.is_control() || matches!(character, '\u{2028}' | '\u{2029}') {
+            line.extend(character.escape_default());
+        } else {
+            line.push(character);
         }
     }
     line

@@ -131,9 +131,8 @@ pub(crate) fn panic_on_hung_task(panics: bool) -> std::io::Result<()> {
 /// parameters that the cluster file sets (`of_file`).
 pub(crate) fn check_command_line(line: &str, of_file: &[String]) -> Option<Fault> {
     let needed = of_file.iter().map(String::as_str).chain([kodo_settings::image::PREEMPTION]);
-    let missing = Vec::from_iter(
-        needed.filter(|word| line.split_ascii_whitespace().all(|given| given != *word)),
-    );
+    let missing: Vec<_> =
+        needed.filter(|word| line.split_ascii_whitespace().all(|given| given != *word)).collect();
     let cause = format!(
         "the boot loader must pass the `append` value of this image's boot.json. It left out {}",
         missing.join(" ")

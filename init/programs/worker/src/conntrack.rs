@@ -147,9 +147,10 @@ impl Shared {
                 .values()
                 .any(|follower| follower.name == **peer && follower.is_complete)
         };
-        let lacking = match state.is_active {
-            true => peers.iter().map(|peer| &peer.0).filter(lacks).cloned().collect(),
-            false => Vec::from_iter(state.copied.is_empty().then(|| node.clone())),
+        let lacking = if state.is_active {
+            peers.iter().map(|peer| &peer.0).filter(lacks).cloned().collect()
+        } else {
+            state.copied.is_empty().then(|| node.clone()).into_iter().collect::<Vec<_>>()
         };
         if state.reported.as_ref() != Some(&lacking) {
             state.reported = Some(lacking.clone());

@@ -107,10 +107,12 @@ fn send_answer(answers: &Channel, message: &FromFence) {
 fn carry_out(nodes: &Nodes, node: NodeId, order: Order) -> Result<(), String> {
     let devices = devices(nodes, node);
     let mut failed = Vec::new();
-    match levels::carry_out(devices, order, |steps| failed.extend(failures(steps))) {
-        true => Ok(()),
-        false if devices.is_empty() => Err("the cluster file has no BMC for it".to_owned()),
-        false => Err(joined(&failed)),
+    if levels::carry_out(devices, order, |steps| failed.extend(failures(steps))) {
+        Ok(())
+    } else if devices.is_empty() {
+        Err("the cluster file has no BMC for it".to_owned())
+    } else {
+        Err(joined(&failed))
     }
 }
 
@@ -150,9 +152,10 @@ fn check(devices: &[Device], privileges: bool) -> Result<(), String> {
         Permission::Denied => Step { result: Err(Error::Forbidden), ..step },
         Permission::Granted | Permission::Unknown => step,
     };
-    let steps = match privileges {
-        true => levels::check(devices).into_iter().map(denied_fails).collect(),
-        false => levels::status(devices),
+    let steps = if privileges {
+        levels::check(devices).into_iter().map(denied_fails).collect()
+    } else {
+        levels::status(devices)
     };
     let failed: Vec<String> = failures(&steps).collect();
     if failed.is_empty() { Ok(()) } else { Err(joined(&failed)) }

@@ -326,16 +326,19 @@ fn settings<'a>(
     changes: &[Change],
     services: impl Iterator<Item = &'a String>,
 ) -> Vec<api::Change> {
-    let mut all = Vec::from_iter(changes.iter().map(|Change { place, takes, .. }| api::Change {
-        table: place.table.into(),
-        name: place.name.clone(),
-        key: place.keys.join("."),
-        cost: match takes {
-            Takes::Nothing => Cost::Nothing,
-            Takes::Deploy | Takes::Restart => Cost::Restart,
-            Takes::Images => Cost::Images,
-        },
-    }));
+    let mut all: Vec<_> = changes
+        .iter()
+        .map(|Change { place, takes, .. }| api::Change {
+            table: place.table.into(),
+            name: place.name.clone(),
+            key: place.keys.join("."),
+            cost: match takes {
+                Takes::Nothing => Cost::Nothing,
+                Takes::Deploy | Takes::Restart => Cost::Restart,
+                Takes::Images => Cost::Images,
+            },
+        })
+        .collect();
     // All changes of filter rules have the same table and key, so they would appear as duplicates.
     all.dedup();
     all.extend(services.map(|name| api::Change {

@@ -211,9 +211,12 @@ fn builtin(cluster: &Cluster, service: &Service, common: ServiceSetup) -> Servic
     if service.promotable {
         arguments.push("roles".to_owned());
     }
-    let hook = |role: InstanceRole| match service.promotable {
-        true => [SELF, "web-role", role.word()].map(str::to_owned).to_vec(),
-        false => Vec::new(),
+    let hook = |role: InstanceRole| {
+        if service.promotable {
+            [SELF, "web-role", role.word()].map(str::to_owned).to_vec()
+        } else {
+            Vec::new()
+        }
     };
     ServiceSetup {
         program: SELF.to_owned(),
@@ -309,9 +312,10 @@ fn runner(cluster: &Cluster, service: &Service, agent: &Agent) -> Vec<String> {
 fn fences(cluster: &Cluster, node: &Node) -> Vec<FencedNode> {
     let fenced = cluster.nodes.iter().map(|other| FencedNode {
         name: other.name.clone(),
-        devices: match other.name == node.name {
-            true => Vec::new(),
-            false => other.fences.iter().map(Into::into).collect(),
+        devices: if other.name == node.name {
+            Vec::new()
+        } else {
+            other.fences.iter().map(Into::into).collect()
         },
     });
     fenced.collect()

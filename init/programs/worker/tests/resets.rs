@@ -63,7 +63,7 @@ fn notice_is_logged_once_and_only_if_it_is_authentic_and_current() {
     let mut world = settled(World::new());
     let notices =
         world.nodes[0].as_mut().unwrap().reset_notices(ResetCause::Fatal(Fatal::HelperLost));
-    let notices = Vec::from_iter(notices.map(|(port, frame)| (port, frame.to_vec())));
+    let notices: Vec<_> = notices.map(|(port, frame)| (port, frame.to_vec())).collect();
     let is_logged = |world: &mut World, (port, frame): &(_, Vec<u8>)| {
         let lines = world.lines;
         world.give(1, Input::Packet(*port, frame));

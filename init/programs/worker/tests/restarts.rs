@@ -76,7 +76,7 @@ fn acts(world: &mut World, time: Duration) -> String {
             _ => None,
         }
     };
-    Vec::from_iter(world.acts.drain(..).filter_map(word)).join(" ")
+    world.acts.drain(..).filter_map(word).collect::<Vec<_>>().join(" ")
 }
 
 #[test]

@@ -86,10 +86,7 @@ impl App {
                 false
             }
         };
-        let forgotten_by = match is_setting {
-            true => "a power loss of all nodes at once",
-            false => "",
-        };
+        let forgotten_by = if is_setting { "a power loss of all nodes at once" } else { "" };
         self.ask(Ask::Command { command, operator }, forgotten_by).await
     }
 
@@ -132,10 +129,7 @@ impl App {
         Ok(Json(api::Done {
             nodes,
             of: u8::try_from(names.len()).unwrap_or(u8::MAX),
-            forgotten_by: match kept_on.is_empty() {
-                true => forgotten_by.to_owned(),
-                false => String::new(),
-            },
+            forgotten_by: if kept_on.is_empty() { forgotten_by.to_owned() } else { String::new() },
             warning,
             kept_on,
         }))

@@ -41,7 +41,7 @@ fn reference_of_metrics_is_current() {
 
 #[test]
 fn rules_and_dashboard_use_only_existing_metrics() {
-    let served = BTreeSet::from_iter(FAMILIES.iter().map(|family| family.name.to_owned()));
+    let served: BTreeSet<_> = FAMILIES.iter().map(|family| family.name.to_owned()).collect();
     assert!(names(&(std::fs::read_to_string(RULES).unwrap() + DASHBOARD)).is_subset(&served));
 }
 
@@ -93,5 +93,5 @@ fn every_kind_of_problem_fires_with_its_own_severity() {
         let input = json!({"series": format!("kodo_problems{labels}"), "values": "1x9"});
         json!({"interval": "1m", "input_series": [input], "promql_expr_test": [firing]})
     });
-    promtool("test", &json!({"rule_files": [RULES], "tests": Vec::from_iter(tests)}));
+    promtool("test", &json!({"rule_files": [RULES], "tests": tests.collect::<Vec<_>>()}));
 }

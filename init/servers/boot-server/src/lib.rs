@@ -156,9 +156,10 @@ impl BootServer {
             "settings for your own DHCP server: next server {}, file {BIOS} for BIOS, {UEFI} for UEFI{http}",
             self.address
         );
-        let keys = match self.enrolled {
-            true => "the files contain no key: a machine can boot from them after `kodo enrol`",
-            false => "the files contain the cluster key: every host on this LAN can fetch them",
+        let keys = if self.enrolled {
+            "the files contain no key: a machine can boot from them after `kodo enrol`"
+        } else {
+            "the files contain the cluster key: every host on this LAN can fetch them"
         };
         [addresses, machines, settings, keys.to_owned()]
     }

@@ -104,19 +104,13 @@ impl Slots {
     /// The directory for the files of the slot on trial.
     #[must_use]
     pub fn other(&self, directory: &Path) -> PathBuf {
-        match self.second {
-            true => directory.to_owned(),
-            false => directory.join(SECOND),
-        }
+        if self.second { directory.to_owned() } else { directory.join(SECOND) }
     }
 
     /// Path prefix of a node's files.
     pub(crate) fn place(&self, node: Option<&str>) -> &'static str {
         let tries = node.is_some_and(|node| self.tries.get(node).is_some_and(|left| *left > 0));
-        match self.second != tries {
-            true => "/b/",
-            false => "",
-        }
+        if self.second != tries { "/b/" } else { "" }
     }
 
     /// Counts a boot of a node. True if it was a try of the other slot.

@@ -137,7 +137,7 @@ impl State {
                 (200, json!({ "UserName": "kodo", "RoleId": "Own", "Links": links }).to_string())
             }
             "GET /role" => {
-                let privileges = Vec::from_iter(self.privileges.unwrap().split(' '));
+                let privileges: Vec<_> = self.privileges.unwrap().split(' ').collect();
                 (200, json!({ "AssignedPrivileges": privileges }).to_string())
             }
             "GET /redfish/v1/Systems" if self.booting > 0 => {

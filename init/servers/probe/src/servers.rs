@@ -129,15 +129,13 @@ async fn ask((address, check): &Target, tls: &tls::Client) -> Result<(), Failure
         CheckKind::Http { secure, path, status, body } => {
             let stream = TcpStream::connect(address).await?;
             let host = check.host.clone().unwrap_or_else(|| address.to_string());
-            let answer = match secure {
-                false => page(stream, (&host, path), *status, body.as_deref()).await,
-                true => {
-                    match tls.connect_to(stream, check.host.as_deref().unwrap_or("localhost")).await
-                    {
-                        Ok(stream) => page(stream, (&host, path), *status, body.as_deref()).await,
-                        Err(_) => Err(ProbeError::Tls),
-                    }
+            let answer = if *secure {
+                match tls.connect_to(stream, check.host.as_deref().unwrap_or("localhost")).await {
+                    Ok(stream) => page(stream, (&host, path), *status, body.as_deref()).await,
+                    Err(_) => Err(ProbeError::Tls),
                 }
+            } else {
+                page(stream, (&host, path), *status, body.as_deref()).await
             };
             answer.map(drop).map_err(Failure::Probe)
         }

@@ -260,10 +260,8 @@ impl Future {
                 }
                 let state = &mut self.states[group.index()];
                 state.scores[node.index()] = score.max(0);
-                state.unfit = match score < 0 {
-                    true => state.unfit.with(node),
-                    false => state.unfit.without(node),
-                };
+                state.unfit =
+                    if score < 0 { state.unfit.with(node) } else { state.unfit.without(node) };
             }
             Event::Cleanup => {
                 let group = group?.index();
@@ -443,10 +441,7 @@ impl Future {
         let decides = self.config.decides(staying, self.written_off);
         let news = (decides != self.decided).then_some(Action::Quorum(decides));
         self.decided = decides;
-        let done = match decides {
-            true => self.arrange_all(),
-            false => self.give_up(),
-        };
+        let done = if decides { self.arrange_all() } else { self.give_up() };
         self.replicate();
         news.into_iter().chain(done).collect()
     }

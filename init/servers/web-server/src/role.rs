@@ -46,9 +46,10 @@ pub(crate) struct Present(Arc<AtomicBool>);
 
 impl Present {
     pub(crate) fn get(&self) -> InstanceRole {
-        match self.0.load(Ordering::Relaxed) {
-            true => InstanceRole::Promoted,
-            false => InstanceRole::Unpromoted,
+        if self.0.load(Ordering::Relaxed) {
+            InstanceRole::Promoted
+        } else {
+            InstanceRole::Unpromoted
         }
     }
 
@@ -77,8 +78,9 @@ pub fn send_role(fd: OwnedFd, role: InstanceRole) -> io::Result<()> {
     socket.send(role.word().as_bytes())?;
     let mut buffer = [0; MESSAGE];
     let length = socket.recv(&mut buffer)?;
-    match buffer[..length] == *role.word().as_bytes() {
-        true => Ok(()),
-        false => Err(io::ErrorKind::InvalidData.into()),
+    if buffer[..length] == *role.word().as_bytes() {
+        Ok(())
+    } else {
+        Err(io::ErrorKind::InvalidData.into())
     }
 }

@@ -49,7 +49,7 @@ pub struct Place<'a> {
 pub fn start(process: Process, channel: &impl AsFd, place: Place<'_>) -> Result<Child> {
     let spec = process.spec();
     let kernel_log = File::options().write(true).open("/dev/kmsg");
-    let mut opened = Vec::from_iter(kernel_log.map(|log| (2, log.into())));
+    let mut opened: Vec<_> = kernel_log.map(|log| (2, log.into())).into_iter().collect();
     let mut home = Home::Ours;
     let mut program = Path::new(spec.program);
     if let Privileges::User(Network::Echo, _) = spec.privileges {

@@ -14,7 +14,7 @@ pub fn read() -> String {
 pub fn module_parameters(line: &str, module: &str) -> String {
     let all = line.split_ascii_whitespace().filter_map(|word| word.split_once('.'));
     let own = all.filter(|(prefix, _)| prefix.replace('-', "_") == module);
-    Vec::from_iter(own.map(|(_, parameter)| parameter)).join(" ")
+    own.map(|(_, parameter)| parameter).collect::<Vec<_>>().join(" ")
 }
 
 /// The value of `NAME=VALUE` on the kernel's command line. The last one counts.

@@ -336,12 +336,15 @@ impl Table {
             entry.reply.request(NEW, Direction::Reply, &[number(TIMEOUT, entry.timeout)])
         };
         let mut missing = Vec::new();
-        self.0.request_each(&Vec::from_iter(entries.iter().map(update)), |position, errno| {
-            let (original, entry) = entries[position];
-            missing.extend((errno == libc::ENOENT).then_some((original, Some(entry))));
-            // `EPERM` means that the entry has a fixed timeout.
-            [libc::ENOENT, libc::EPERM].contains(&errno)
-        })?;
+        self.0.request_each(
+            &entries.iter().map(update).collect::<Vec<_>>(),
+            |position, errno| {
+                let (original, entry) = entries[position];
+                missing.extend((errno == libc::ENOENT).then_some((original, Some(entry))));
+                // `EPERM` means that the entry has a fixed timeout.
+                [libc::ENOENT, libc::EPERM].contains(&errno)
+            },
+        )?;
         self.apply(&missing).map(|()| missing.len())
     }
 
@@ -360,7 +363,7 @@ impl Table {
             let progress = SEEN_REPLY | ASSURED;
             (tuple, Entry { reply, progress, tcp: 0, timeout, mark: u32::MAX, scales: None })
         };
-        self.renew(&Vec::from_iter((1..=count).map(spacer))).map(drop)
+        self.renew(&(1..=count).map(spacer).collect::<Vec<_>>()).map(drop)
     }
 
     /// Removes the connections whose mark, ANDed with `mask`, equals `mark`.

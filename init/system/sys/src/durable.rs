@@ -82,6 +82,6 @@ pub fn recorded(top: &Path) -> Result<Vec<String>> {
 
 /// Stores the list of `directories` in an extended attribute of `top`, their file system's root.
 pub fn record(top: &Path, directories: &[String]) -> Result<()> {
-    let list = String::from_iter(directories.iter().map(|directory| directory.clone() + "\n"));
+    let list: String = directories.iter().map(|directory| directory.clone() + "\n").collect();
     Ok(rustix::fs::setxattr(top, RECORD, list.as_bytes(), XattrFlags::empty())?)
 }

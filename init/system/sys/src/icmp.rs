@@ -10,9 +10,10 @@ use crate::{Result, check};
 
 /// Makes a socket report every ICMP error. By default Linux hides "host unreachable" (`udp(7)`).
 pub fn report_all(socket: impl AsFd, ipv6: bool) -> Result<()> {
-    let (level, option) = match ipv6 {
-        true => (libc::IPPROTO_IPV6, libc::IPV6_RECVERR),
-        false => (libc::IPPROTO_IP, libc::IP_RECVERR),
+    let (level, option) = if ipv6 {
+        (libc::IPPROTO_IPV6, libc::IPV6_RECVERR)
+    } else {
+        (libc::IPPROTO_IP, libc::IP_RECVERR)
     };
     let fd = socket.as_fd().as_raw_fd();
     let on = 1_i32;
@@ -42,11 +43,10 @@ impl Echo {
     /// needs a group in `net.ipv4.ping_group_range`, or `CAP_NET_RAW`.
     pub fn open(host: IpAddr, source: Option<IpAddr>) -> Result<Echo> {
         let is_ipv6 = host.is_ipv6();
-        let (family, protocol, level, discovery) = match is_ipv6 {
-            true => {
-                (AddressFamily::INET6, ipproto::ICMPV6, libc::IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER)
-            }
-            false => (AddressFamily::INET, ipproto::ICMP, libc::IPPROTO_IP, libc::IP_MTU_DISCOVER),
+        let (family, protocol, level, discovery) = if is_ipv6 {
+            (AddressFamily::INET6, ipproto::ICMPV6, libc::IPPROTO_IPV6, libc::IPV6_MTU_DISCOVER)
+        } else {
+            (AddressFamily::INET, ipproto::ICMP, libc::IPPROTO_IP, libc::IP_MTU_DISCOVER)
         };
         let open =
             |kind| rustix::net::socket_with(family, kind, SocketFlags::CLOEXEC, Some(protocol));

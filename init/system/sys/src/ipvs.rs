@@ -118,9 +118,10 @@ fn padded(address: IpAddr) -> [u8; 16] {
 
 /// Reads the address in a `union nf_inet_addr`. The inverse of [`padded`].
 fn unpadded(bytes: &[u8], ipv6: bool) -> Option<IpAddr> {
-    Some(match ipv6 {
-        true => IpAddr::from(*bytes.first_chunk::<16>()?),
-        false => IpAddr::from(*bytes.first_chunk::<4>()?),
+    Some(if ipv6 {
+        IpAddr::from(*bytes.first_chunk::<16>()?)
+    } else {
+        IpAddr::from(*bytes.first_chunk::<4>()?)
     })
 }
 

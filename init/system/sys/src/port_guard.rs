@@ -112,7 +112,7 @@ impl Guard {
                 .map(|network| Entry::new(Entry::EVERYONE, List::Networks, None, Some(*network))),
         );
         self.insert(&wanted)?;
-        for stale in &self.entries - &BTreeSet::from_iter(wanted) {
+        for stale in &self.entries - &wanted.into_iter().collect::<BTreeSet<_>>() {
             bpf::remove(self.map.as_fd(), &stale.0)?;
             self.entries.remove(&stale);
         }

@@ -50,12 +50,12 @@ pub fn near(nic: &str) -> Option<Processors> {
 /// Formats processors as a list such as `0-3,8`. The inverse of [`parse`].
 #[must_use]
 pub fn list(processors: &Processors) -> String {
-    let all = Vec::from_iter(processors.iter().copied());
+    let all: Vec<_> = processors.iter().copied().collect();
     let ranges = all.chunk_by(|one, next| one + 1 == *next).map(|range| match range {
         [first, .., last] => format!("{first}-{last}"),
         _ => range[0].to_string(),
     });
-    Vec::from_iter(ranges).join(",")
+    ranges.collect::<Vec<_>>().join(",")
 }
 
 /// Formats processors as the kernel's hexadecimal bit mask: groups of 32 bits, separated by commas,
@@ -68,7 +68,11 @@ pub fn mask(processors: &Processors) -> String {
             .map(|processor| 1_u32 << (processor % 32));
         format!("{:x}", bits.sum::<u32>())
     };
-    Vec::from_iter((0..=processors.last().map_or(0, |last| last / 32)).rev().map(word)).join(",")
+    (0..=processors.last().map_or(0, |last| last / 32))
+        .rev()
+        .map(word)
+        .collect::<Vec<_>>()
+        .join(",")
 }
 
 /// Lets this thread, and what it starts later, run only on the [`RESERVED`] processor.

@@ -47,9 +47,10 @@ fn main() -> Result<(), Box<dyn std::error::Error>> {
     println!("{report}\n\n{}", plot::plot(&report.rows));
     std::fs::write(&file, serde_json::to_vec_pretty(&report)?)?;
     println!("the same in {}", file.display());
-    match report.rows.iter().any(|row| row.allocations > 0) {
-        false => Ok(()),
-        true => Err("an engine's call allocated".into()),
+    if report.rows.iter().any(|row| row.allocations > 0) {
+        Err("an engine's call allocated".into())
+    } else {
+        Ok(())
     }
 }
 

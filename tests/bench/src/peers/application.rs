@@ -221,7 +221,7 @@ impl fmt::Display for ApplicationReport {
         )?;
         for (row, (what, aim)) in ROWS.into_iter().enumerate() {
             let medians @ [kodo, tuned, _] = self.0.each_ref().map(|rounds| {
-                let mut all = Vec::from_iter(rounds.iter().map(|round| round[row]));
+                let mut all: Vec<_> = rounds.iter().map(|round| round[row]).collect();
                 all.sort_unstable();
                 all.get(all.len() / 2).copied()
             });

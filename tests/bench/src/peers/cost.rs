@@ -65,7 +65,8 @@ pub fn run(
             target,
             sync_id: cluster.cluster_id().to_le_bytes()[0].max(1),
         };
-        let mut rows = Vec::from_iter(pair.rows.iter().map(|(what, _, aim)| Row::new(what, *aim)));
+        let mut rows: Vec<_> =
+            pair.rows.iter().map(|(what, _, aim)| Row::new(what, *aim)).collect();
         let mut chosen: Vec<_> =
             SIDES.into_iter().filter(|side| sides.iter().any(|name| name == side)).collect();
         chosen.extend(beside.map(|_| OTHER));
@@ -114,13 +115,15 @@ impl Run<'_> {
     /// The profile of each of the pair's rows. Those of connections are without the idle cost.
     fn measure(&self, lab: &Lab) -> Result<Vec<Measured>> {
         let client = Host::join(lab, "lan", "browser", &["192.168.0.50/24"]);
-        let server = match self.pair.has_two_lans {
-            true => Host::join(lab, "lan2", "server", &["10.1.0.21/24", "10.1.0.22/24"]),
-            false => Host::join(lab, "lan", "server", &["192.168.0.21/24"]),
+        let server = if self.pair.has_two_lans {
+            Host::join(lab, "lan2", "server", &["10.1.0.21/24", "10.1.0.22/24"])
+        } else {
+            Host::join(lab, "lan", "server", &["192.168.0.21/24"])
         };
-        match self.pair.has_two_lans {
-            true => server.ip("route add default via 10.1.0.1"),
-            false => hide_vip(&server, VIP),
+        if self.pair.has_two_lans {
+            server.ip("route add default via 10.1.0.1");
+        } else {
+            hide_vip(&server, VIP);
         }
         let _servers = [80, 7000, 8000].map(|port| web_server(&server, port, "server"));
         lab.power_on_all()?;

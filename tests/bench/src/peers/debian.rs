@@ -93,12 +93,11 @@ impl Debian {
 
     /// Waits for the end of a boot or a command.
     pub(super) fn answered(&self, node: &str, since: Mark) -> Result<()> {
-        match self.0.wait_line(node, "exit status ", since, SLOW)?.1.contains("status 0.") {
-            true => Ok(()),
-            false => {
-                Err(format!("a command has failed on {node}: {:#?}", self.0.console(node, since))
-                    .into())
-            }
+        if self.0.wait_line(node, "exit status ", since, SLOW)?.1.contains("status 0.") {
+            Ok(())
+        } else {
+            Err(format!("a command has failed on {node}: {:#?}", self.0.console(node, since))
+                .into())
         }
     }
 }

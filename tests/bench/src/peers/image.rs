@@ -92,14 +92,17 @@ pub(super) fn debians_parameters(append: &str) -> String {
 
 fn build(mut boot: Boot, role: &Role<'_>, beat: Duration) -> Result<Boot> {
     let advert = beat.as_secs_f64();
-    let packages = Vec::from_iter(
-        role.package.split(' ').chain(["keepalived", "busybox-static"]).map(str::to_owned),
-    );
+    let packages: Vec<_> = role
+        .package
+        .split(' ')
+        .chain(["keepalived", "busybox-static"])
+        .map(str::to_owned)
+        .collect();
     let programs = role
         .package
         .split(' ')
         .map(|package| format!("/usr/sbin/{}", package.trim_end_matches(char::is_numeric)));
-    let keep = Patterns::new(&Vec::from_iter(programs.chain(["/usr/bin/busybox".into()])))?;
+    let keep = Patterns::new(&programs.chain(["/usr/bin/busybox".into()]).collect::<Vec<_>>())?;
     let mut own = Tree::default();
     let init = [include_str!("../../peer/init"), role.script].concat();
     own.file(INIT, 0o755, init.as_bytes().into(), INIT);

@@ -185,7 +185,7 @@ fn functions(map: PathBuf) -> Symbols {
     let function = |line: &str| {
         let mut words = line.split_whitespace();
         let address = hex(words.next()?)?;
-        let name = Vec::from_iter(words.skip(3)).join(" ");
+        let name = words.skip(3).collect::<Vec<_>>().join(" ");
         let bare = name
             .rsplit_once("::h")
             .filter(|parts| parts.1.len() >= 16)
@@ -202,7 +202,7 @@ impl Layout {
         let mut process = "";
         let mut first = ("", 0);
         for line in text.lines() {
-            let words = Vec::from_iter(line.split_whitespace());
+            let words: Vec<_> = line.split_whitespace().collect();
             let range = words
                 .first()
                 .and_then(|word| word.split_once('-'))

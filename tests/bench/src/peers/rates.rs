@@ -85,7 +85,7 @@ impl fmt::Display for RatesReport {
         write!(f, "median (least to most) of {} rounds", self.0.len())?;
         for (row, (what, _)) in ROWS.iter().enumerate() {
             let spread = |digits: usize, figure: &dyn Fn(&Round) -> f64| {
-                let mut all = Vec::from_iter(self.0.iter().map(figure));
+                let mut all: Vec<_> = self.0.iter().map(figure).collect();
                 all.sort_by(f64::total_cmp);
                 format!(
                     "{:.digits$} ({:.digits$} to {:.digits$})",

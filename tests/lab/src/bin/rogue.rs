@@ -206,9 +206,8 @@ fn capabilities() -> Vec<Attempt> {
         let line = status.lines().find_map(|line| line.strip_prefix(name));
         line.unwrap_or_default().trim_start_matches(':').trim()
     };
-    let outcome = |kept: bool, why: &str| match kept {
-        true => Err(io::Error::new(io::ErrorKind::PermissionDenied, why)),
-        false => Ok(()),
+    let outcome = |kept: bool, why: &str| {
+        if kept { Err(io::Error::new(io::ErrorKind::PermissionDenied, why)) } else { Ok(()) }
     };
     let sets = ["CapInh", "CapPrm", "CapEff", "CapBnd", "CapAmb"].map(|set| {
         let bits = u64::from_str_radix(word(set), 16).unwrap_or(u64::MAX);

@@ -97,7 +97,7 @@ fn renews_under_load(story: &Story, authority: &Authority) {
     authority.has_certified(story, "shop.test");
     story.settled();
     drop(clients);
-    let results = Vec::from_iter(results.try_iter());
+    let results: Vec<_> = results.try_iter().collect();
     println!("{} requests during the renewal", 10 * results.len());
     assert!(results.len() > 10);
     assert_eq!(results.iter().find(|result| !result.status.success()), None);

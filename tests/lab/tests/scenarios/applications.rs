@@ -149,9 +149,9 @@ fn lost_in_power_cuts(cluster: Cluster, cuts: usize) -> Vec<String> {
         std::thread::scope(|scope| {
             let posts = scope.spawn(|| {
                 let numbers = (0..20).take_while(|_| !is_cut.load(Ordering::Relaxed));
-                Vec::from_iter(
-                    numbers.filter_map(|number| post(format!("post {number} of cut {cut}"))),
-                )
+                numbers
+                    .filter_map(|number| post(format!("post {number} of cut {cut}")))
+                    .collect::<Vec<_>>()
             });
             for number in 0..2 {
                 acknowledged.push(upload(format!("upload {number} of cut {cut}")));
@@ -358,7 +358,7 @@ fn django_migrates_dumps_and_runs_no_minute_twice() {
     succeeds(&story, "django", &["sh", "-c", next_run]);
     story.power_loss(&active, &other, START);
     let runs = succeeds(&story, "django", &["sh", "-c", next_run]);
-    let minutes = std::collections::BTreeSet::from_iter(runs.lines().map(|line| &line[..5]));
+    let minutes: std::collections::BTreeSet<_> = runs.lines().map(|line| &line[..5]).collect();
     assert!(
         minutes.len() == runs.lines().count() && runs.contains(&active) && runs.contains(&other)
     );

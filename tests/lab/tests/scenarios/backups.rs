@@ -220,7 +220,7 @@ fn full_volume_is_restored_through_a_power_cut_and_into_a_new_pair() {
     let cluster = with_backup(&[]);
     let (story, mut repository) = boot(cluster, 128, &data, &[]);
     let (active, other) = story.roles(SOON);
-    let kept = (story.writes(&active, 0..5), BTreeSet::from_iter(0..MEBIBYTES));
+    let kept = (story.writes(&active, 0..5), (0..MEBIBYTES).collect::<BTreeSet<_>>());
     uploads(&story, &active, 0..MEBIBYTES, 1024);
     story.volume(&active, "90 % in use", |it| it["used_percent"].as_u64() >= Some(90));
     story.has_backup(&active);

@@ -114,9 +114,10 @@ impl Day {
     fn guest(&self, client: &Host) -> Daemon {
         let url = self.url();
         let seconds = 2 * self.phase.as_secs() + 15;
-        let what = match self.downloads {
-            true => format!("--limit-rate {} {url}large", (4 << 20) / seconds),
-            false => format!("--rate 1/s {url}?[1-{seconds}]"),
+        let what = if self.downloads {
+            format!("--limit-rate {} {url}large", (4 << 20) / seconds)
+        } else {
+            format!("--rate 1/s {url}?[1-{seconds}]")
         };
         let mut curl = curl(&format!("--fail-early -w %{{stderr}}%{{num_connects}} {what}"));
         client.start(curl.stdout(Stdio::null()).stderr(Stdio::piped()))

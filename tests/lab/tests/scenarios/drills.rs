@@ -42,7 +42,7 @@ fn drill_all(watchdog: Watchdog, options: &[&str]) -> Option<(Story, Option<i32>
     for line in BufReader::new(kodo.0.stdout.take().expect("a pipe")).lines().map_while(Result::ok)
     {
         println!("{line}");
-        let words = Vec::from_iter(line.trim_end_matches('.').split(' '));
+        let words: Vec<_> = line.trim_end_matches('.').split(' ').collect();
         let cable = |path: &str, node: &str| {
             if path == "lan" { format!("lan-{node}") } else { path.to_owned() }
         };

@@ -24,12 +24,11 @@ fn scan(host: &Host, address: &str) -> String {
         host.run(nmap.args(address.contains(':').then_some("-6")).arg(address)).stdout,
     )
     .expect("text");
-    Vec::from_iter(
-        text.split_whitespace()
-            .filter(|word| !word.contains("filtered"))
-            .filter_map(|word| Some(word.split_once("//")?.0)),
-    )
-    .join(" ")
+    text.split_whitespace()
+        .filter(|word| !word.contains("filtered"))
+        .filter_map(|word| Some(word.split_once("//")?.0))
+        .collect::<Vec<_>>()
+        .join(" ")
 }
 
 #[test]

@@ -98,7 +98,7 @@ fn server_with_many_devices_and_quirks() {
     let machine = boot("-smp 16 -device intel-iommu -device megasas,id=scsi");
     let shows = |command: &str, texts: &[&str]| {
         for text in texts {
-            until(text, || place.kodo(&Vec::from_iter(command.split(' '))).0.contains(text));
+            until(text, || place.kodo(&command.split(' ').collect::<Vec<_>>()).0.contains(text));
         }
     };
     shows("log", &["it is mmcblk0p6", "its driver refuses `fec`"]);

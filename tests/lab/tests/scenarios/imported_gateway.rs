@@ -51,19 +51,21 @@ fn forwards_and_translates_as_the_old_rules_do() {
     let rules = include_str!("../../sites/gateway/nftables.conf");
     let mut expected = Bench::new(&LANS).try_rules("nft -f -", rules, &probes);
     expected.retain(|_, arrival| arrival.host < LANS.len());
-    let sources = std::collections::BTreeSet::from_iter(
-        expected.values().map(|arrival| arrival.from.to_string()),
+    let sources: std::collections::BTreeSet<_> =
+        expected.values().map(|arrival| arrival.from.to_string()).collect();
+    assert_eq!(
+        sources.into_iter().collect::<Vec<_>>(),
+        ["192.168.0.33", "192.168.0.34", "192.168.0.50"]
     );
-    assert_eq!(Vec::from_iter(sources), ["192.168.0.33", "192.168.0.34", "192.168.0.50"]);
 
     let story = Story::sized(sites::import("gateway", "nftables.conf").0.serving(&[]), 160);
     let hosts = [("lan", 0), ("lan2", 1)].map(|(switch, lan)| {
-        let addresses = Vec::from_iter(LANS[lan].1.iter().map(|address| format!("{address}/24")));
+        let addresses: Vec<_> = LANS[lan].1.iter().map(|address| format!("{address}/24")).collect();
         Host::join(
             &story.lab,
             switch,
             "host",
-            &Vec::from_iter(addresses.iter().map(String::as_str)),
+            &addresses.iter().map(String::as_str).collect::<Vec<_>>(),
         )
     });
     let story = story.up();

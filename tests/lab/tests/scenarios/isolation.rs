@@ -158,7 +158,7 @@ fn shows_no_secret(story: &Story, build: &std::path::Path) {
         &format!("support {bundle}"),
     ];
     let mut texts =
-        Vec::from(commands.map(|command| story.kodo(&Vec::from_iter(command.split(' '))).text));
+        Vec::from(commands.map(|command| story.kodo(&command.split(' ').collect::<Vec<_>>()).text));
     let mut public = Command::new("find");
     // The scenario has written the cluster file.
     public

@@ -73,7 +73,7 @@ fn twenty_clients_upload_and_slowly_download_100_mb_each() {
         receive(&stream, Duration::from_secs(2))
     };
     std::thread::scope(|scope| {
-        for exchange in Vec::from_iter((0..CLIENTS).map(|_| scope.spawn(exchange))) {
+        for exchange in (0..CLIENTS).map(|_| scope.spawn(exchange)).collect::<Vec<_>>() {
             assert_eq!(
                 exchange.join().expect("no panic").expect("a whole body"),
                 "HTTP/1.1 200 OK"

@@ -309,7 +309,7 @@ impl Site {
                 move |buffer| {
                     count += 1;
                     // IPVS reports a flow to the standby only when its client sends.
-                    if is_balanced && count % 500 == 0 {
+                    if is_balanced && count.is_multiple_of(500) {
                         client.send_to(&ECHO, SocketAddr::from(to))?;
                     }
                     client.recv(buffer)
@@ -320,7 +320,7 @@ impl Site {
     }
 
     fn all_flow(&self, streams: &[Stream], what: &str) {
-        let before = Vec::from_iter(streams.iter().map(|stream| stream.received.load(Relaxed)));
+        let before: Vec<_> = streams.iter().map(|stream| stream.received.load(Relaxed)).collect();
         for (stream, before) in streams.iter().zip(before) {
             self.story.waits(&format!("{} after {what}", stream.name), SOON, |_| {
                 (stream.received.load(Relaxed) > before + 20).then_some(())
@@ -352,7 +352,7 @@ fn busy_and_silent_flows_outlast_every_timer_a_reboot_and_two_power_losses() {
     let started = Site::start();
     let Some(site @ Site { story, .. }) = &started else { return };
     let quiet = site.open(2);
-    let streams = Vec::from_iter(site.transfers().into_iter().chain(site.datagrams()));
+    let streams: Vec<_> = site.transfers().into_iter().chain(site.datagrams()).collect();
     assert_eq!(story.kodo(&["move", "--once", "director", "node2"]).code, 0);
     site.all_flow(&streams, "a move");
     story.reboot("node2");

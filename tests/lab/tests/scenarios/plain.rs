@@ -23,9 +23,10 @@ fn start(boot: &Path, name: &str, dir: &Path, first: bool, lan: &[String]) -> Ma
         format!("stream,id={id},server={server},addr.type=unix,addr.path={path}")
     };
     let serial = dir.join("serial").display().to_string();
-    let serial = match first {
-        true => format!("socket,id=serial,path={serial},server=on,wait=off"),
-        false => format!("socket,id=serial,path={serial},server=off"),
+    let serial = if first {
+        format!("socket,id=serial,path={serial},server=on,wait=off")
+    } else {
+        format!("socket,id=serial,path={serial},server=off")
     };
     let console = dir.join(name).display().to_string();
     let mut qemu = Machine::qemu();

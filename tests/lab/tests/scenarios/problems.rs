@@ -45,7 +45,7 @@ fn assert_firing(story: &Story, site: &Site, reasons: &[&str]) {
     let firing = json!({
         "expr": "count by (reason) (ALERTS{alertstate='firing'})",
         "eval_time": "7m",
-        "exp_samples": Vec::from_iter(expected),
+        "exp_samples": expected.collect::<Vec<_>>(),
     });
     let test = json!({ "interval": "1m", "input_series": input, "promql_expr_test": [firing] });
     let file =

@@ -198,7 +198,7 @@ fn alerts(story: &Story) {
     let is_pinged = |process: &Process| {
         process.spec().is_helper() && matches!(process.spec().hang, Hang::Ping { .. })
     };
-    let helpers = Vec::from_iter(Process::ALL.into_iter().filter(is_pinged));
+    let helpers: Vec<_> = Process::ALL.into_iter().filter(is_pinged).collect();
     let before = story.now();
     for (number, result) in [(STOP, "helper hangs"), (CONTINUE, "process works again")] {
         for process in &helpers {
@@ -337,7 +337,7 @@ fn each_killed_process_comes_back_and_no_connection_is_lost() {
         ];
         let open =
             |(client, to): &(&Host, &str)| Echo::open(client, to.parse().expect("an address"), 10);
-        let mut idle = Vec::from_iter(paths[..3].iter().flat_map(open));
+        let mut idle: Vec<_> = paths[..3].iter().flat_map(open).collect();
         let (report, results) = mpsc::channel();
         let clients = paths.map(|path @ (client, to)| {
             let report = report.clone();

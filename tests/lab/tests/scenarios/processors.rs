@@ -51,7 +51,7 @@ fn flood(processors: usize, steering: &Value) {
     let heartbeats = frames.iter().filter(|frame| {
         *frame.from == *active && EtherType::of(&frame.data) == Some(EtherType::KODO)
     });
-    let sent = Vec::from_iter(heartbeats.map(|frame| frame.at));
+    let sent: Vec<_> = heartbeats.map(|frame| frame.at).collect();
     let times = [&[before.at], &sent[..], &[before.at + FLOOD]].concat();
     let longest =
         times.windows(2).map(|pair| pair[1].saturating_sub(pair[0])).max().expect("heartbeats");

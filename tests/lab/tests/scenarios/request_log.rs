@@ -61,7 +61,7 @@ fn rsyslog_gets_each_request_and_its_absence_delays_none() {
         Some(format!("{} {number}", record["app-name"]))
     };
     assert_eq!(
-        (lines.len(), BTreeSet::from_iter(lines.iter().filter_map(request)).len()),
+        (lines.len(), lines.iter().filter_map(request).collect::<BTreeSet<_>>().len()),
         (20_000, 20_000)
     );
 

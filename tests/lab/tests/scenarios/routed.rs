@@ -215,7 +215,7 @@ schedule = "mh"
 probe = { kind = "tcp" }
 server = [{ address = "192.168.0.21" }, { address = "192.168.0.22" }]
 "#;
-    Cluster::from_text(head.to_owned() + &String::from_iter((1..=count).map(node))).serving(&[])
+    Cluster::from_text(head.to_owned() + &(1..=count).map(node).collect::<String>()).serving(&[])
 }
 
 #[test]
@@ -242,20 +242,26 @@ fn active_directors_keep_300_connections_when_nodes_come_and_go() {
     let open = |each: usize, nodes: usize| {
         story.waits("all routes", SOON, |_| (router.announcers().len() == nodes).then_some(()));
         let before = story.now();
-        let all = Vec::from_iter((1..=100).flat_map(|n| {
-            client.ip(&format!("address replace 10.9.0.{n}/24 dev eth0"));
-            client.ip(&format!("route replace default via 10.9.0.254 src 10.9.0.{n}"));
-            Echo::open(&client, vip(7), each)
-        }));
+        let all: Vec<_> = (1..=100)
+            .flat_map(|n| {
+                client.ip(&format!("address replace 10.9.0.{n}/24 dev eth0"));
+                client.ip(&format!("route replace default via 10.9.0.254 src 10.9.0.{n}"));
+                Echo::open(&client, vip(7), each)
+            })
+            .collect();
         let is_syn =
             |data: &[u8]| data.get(30..34) == Some(&[203, 0, 113, 80]) && data.get(47) == Some(&2);
-        let spread = Vec::from_iter(story.nodes().iter().map(|node| {
-            lab.wire()
-                .frames(&format!("lan-{node}"), before.at)
-                .iter()
-                .filter(|frame| *frame.from == **node && is_syn(&frame.data))
-                .count()
-        }));
+        let spread: Vec<_> = story
+            .nodes()
+            .iter()
+            .map(|node| {
+                lab.wire()
+                    .frames(&format!("lan-{node}"), before.at)
+                    .iter()
+                    .filter(|frame| *frame.from == **node && is_syn(&frame.data))
+                    .count()
+            })
+            .collect();
         println!("new connections by node: {spread:?}");
         assert_eq!(spread.iter().filter(|count| **count >= 5).count(), nodes);
         all
@@ -263,7 +269,7 @@ fn active_directors_keep_300_connections_when_nodes_come_and_go() {
     site.healthy(3);
     let mut all = open(3, 3);
     assert!(story.kodo(&["balancer"]).text.contains("on node1, node2, node3"));
-    assert_eq!(BTreeSet::from_iter(all.iter().map(|connection| &connection.server)).len(), 2);
+    assert_eq!(all.iter().map(|connection| &connection.server).collect::<BTreeSet<_>>().len(), 2);
     let mut survive = |nodes| {
         open(1, nodes);
         assert_eq!(Echo::working(&mut all), 300);

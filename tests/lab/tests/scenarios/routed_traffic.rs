@@ -124,25 +124,27 @@ impl Site {
     fn cut_off(&self, node: &str, port: u16) {
         let Site { story, client, server, monitor, .. } = self;
         let failed_at = Arc::new(Mutex::new(None));
-        let clients = Vec::from_iter((0..4).map(|_| {
-            let failed_at = Arc::clone(&failed_at);
-            Running::on(client, move || {
-                let began = Instant::now();
-                let patience = Duration::from_millis(900);
-                let stream = std::net::TcpStream::connect_timeout(&vip(port), patience);
-                if stream
-                    .and_then(|stream| {
-                        stream
-                            .set_read_timeout(Some(patience))
-                            .and_then(|()| line(&mut std::io::BufReader::new(stream)))
-                    })
-                    .is_err()
-                {
-                    *failed_at.lock().expect("no panic") = Some(began);
-                }
-                std::thread::sleep(Duration::from_millis(100));
+        let clients: Vec<_> = (0..4)
+            .map(|_| {
+                let failed_at = Arc::clone(&failed_at);
+                Running::on(client, move || {
+                    let began = Instant::now();
+                    let patience = Duration::from_millis(900);
+                    let stream = std::net::TcpStream::connect_timeout(&vip(port), patience);
+                    if stream
+                        .and_then(|stream| {
+                            stream
+                                .set_read_timeout(Some(patience))
+                                .and_then(|()| line(&mut std::io::BufReader::new(stream)))
+                        })
+                        .is_err()
+                    {
+                        *failed_at.lock().expect("no panic") = Some(began);
+                    }
+                    std::thread::sleep(Duration::from_millis(100));
+                })
             })
-        }));
+            .collect();
         let address = if node == "node1" { "192.168.0.18" } else { "192.168.0.19" };
         let began = Instant::now();
         server.ip(&format!("route add blackhole {address}"));
@@ -272,11 +274,13 @@ fn directors_behind_bird_serve_a_small_mtu_and_give_way_without_servers() {
     router.host.ip("route replace 10.9.0.0/24 via 192.168.0.253");
     // A server remembers the MTU of each address.
     for (port, first) in [(7, 11), (8, 31), (9, 51)] {
-        let mut all = Vec::from_iter((first..first + 20).flat_map(|last| {
-            client.ip(&format!("address add 10.9.0.{last}/24 dev eth0"));
-            client.ip(&format!("route replace default via 10.9.0.254 src 10.9.0.{last}"));
-            Echo::open(client, vip(port), 1)
-        }));
+        let mut all: Vec<_> = (first..first + 20)
+            .flat_map(|last| {
+                client.ip(&format!("address add 10.9.0.{last}/24 dev eth0"));
+                client.ip(&format!("route replace default via 10.9.0.254 src 10.9.0.{last}"));
+                Echo::open(client, vip(port), 1)
+            })
+            .collect();
         let began = Instant::now();
         std::thread::scope(|scope| {
             for echo in &mut all {

@@ -160,7 +160,7 @@ fn command_repairs_a_service_that_cannot_start() {
 
     let mut cat = started(&story, "echo; cat");
     let mut input = cat.stdin.take().expect("a pipe");
-    let bytes = Vec::from_iter((0..500_000_u32).flat_map(u32::to_le_bytes));
+    let bytes: Vec<_> = (0..500_000_u32).flat_map(u32::to_le_bytes).collect();
     let sent = bytes.clone();
     std::thread::spawn(move || input.write_all(&sent));
     assert!(cat.wait_with_output().expect("its end").stdout == bytes);

@@ -116,9 +116,10 @@ impl Server {
     /// The database's client, which is killed after so many seconds.
     fn client(self, seconds: &str) -> Command {
         let mut command = Command::new("timeout");
-        let (words, password) = match self.is_mariadb {
-            true => ("mariadb --no-defaults -BNn -uroot", "MYSQL_PWD"),
-            false => ("psql -XAtq -Upostgres", "PGPASSWORD"),
+        let (words, password) = if self.is_mariadb {
+            ("mariadb --no-defaults -BNn -uroot", "MYSQL_PWD")
+        } else {
+            ("psql -XAtq -Upostgres", "PGPASSWORD")
         };
         // At the lab's priority, a crowd of clients would take the processors from the machines.
         command.args([seconds, "nice", "-n", NICE]).args(words.split(' '));
@@ -130,9 +131,12 @@ impl Server {
     /// Writes over one connection. The client prints a number only after its commit. `None` if nobody
     /// listens any more.
     fn write(self, first: u32, news: &Sender<Option<Acknowledged>>) -> Option<()> {
-        let inserts = (first..first + RECORDS).map(|n| match self.is_mariadb {
-            true => format!("-einsert into lab.records values ({n}); select {n};"),
-            false => format!("-cinsert into lab.records values ({n}) returning n"),
+        let inserts = (first..first + RECORDS).map(|n| {
+            if self.is_mariadb {
+                format!("-einsert into lab.records values ({n}); select {n};")
+            } else {
+                format!("-cinsert into lab.records values ({n}) returning n")
+            }
         });
         let client = self.client(PATIENCE).args(inserts).stdout(Stdio::piped()).spawn();
         let mut client = client.expect("timeout");

@@ -88,11 +88,10 @@ fn postgresql_the_proxy_protocol_and_a_drain() {
 
 fn drain(story: &Story, client: &Host) {
     let at_a = || {
-        Vec::from_iter(
-            Echo::open(client, ([192, 168, 0, 33], 143).into(), 10)
-                .into_iter()
-                .filter(|connection| connection.server == "a"),
-        )
+        Echo::open(client, ([192, 168, 0, 33], 143).into(), 10)
+            .into_iter()
+            .filter(|connection| connection.server == "a")
+            .collect::<Vec<_>>()
     };
     let mut open = at_a();
     assert_eq!(story.kodo(&["balancer", "drain", "192.168.0.41"]).code, 0);

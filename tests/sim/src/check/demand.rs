@@ -285,12 +285,10 @@ impl World {
             && wires.carries(Wire::Lan(to), false)
             && (cluster.udp || self.faults().all(|fault| *fault != Fault::EatHeartbeats));
         let private = cluster.private
-            && match is_pair {
-                true => wires.carries(Wire::Crossover, from == 0),
-                false => {
-                    wires.carries(Wire::Private(from), true)
-                        && wires.carries(Wire::Private(to), false)
-                }
+            && if is_pair {
+                wires.carries(Wire::Crossover, from == 0)
+            } else {
+                wires.carries(Wire::Private(from), true) && wires.carries(Wire::Private(to), false)
             };
         let line = self.machines[from].lines.iter().any(|end| {
             end.peer == to

@@ -174,16 +174,17 @@ impl Exclusive {
                     .then(|| since.unwrap_or(now));
             }
             let guarded = self.bounds[0].is_guarded(group);
-            let acts = |id: &usize| match guarded {
-                true => machines[*id].runs(group, now),
-                false
-                    if self.promotable[group]
-                        && machines[*id].has_role(group)
-                        && now > self.demotes_by[*id] =>
+            let acts = |id: &usize| {
+                if guarded {
+                    machines[*id].runs(group, now)
+                } else if self.promotable[group]
+                    && machines[*id].has_role(group)
+                    && now > self.demotes_by[*id]
                 {
                     true
+                } else {
+                    machines[*id].speaks(group, now)
                 }
-                false => machines[*id].speaks(group, now),
             };
             let holders: Vec<_> = (0..machines.len()).filter(acts).collect();
             for (at, a) in holders.iter().enumerate() {

@@ -95,9 +95,11 @@ pub(super) const MANY_GROUPS: Scenario = Scenario {
             let begun: Vec<_> =
                 facts.begun(group, from, from + bound).map(|tenure| tenure.machine).collect();
             let before = facts.holder(group, from - ms(1));
-            expect(before == Some(home) && begun == Vec::from_iter(moves.then_some(spare)), || {
-                format!("group {group} ran on {before:?}, and then began on {begun:?}")
-            })
+            expect(
+                before == Some(home)
+                    && begun == moves.then_some(spare).into_iter().collect::<Vec<_>>(),
+                || format!("group {group} ran on {before:?}, and then began on {begun:?}"),
+            )
         })
     },
 };

@@ -132,12 +132,11 @@ pub(super) const QUARANTINE: Scenario = Scenario {
         let mut at = draft.moment() + secs(4);
         for n in 0..3 {
             let lasts = draft.rng.time(ms(700), secs(2));
-            match orderly == Some(n) {
-                true => draft.ask(at, who, Wish::Reboot),
-                false => {
-                    let fault = draft.rng.pick(&[Fault::PowerCut(who), Fault::Crash(who, ms(300))]);
-                    draft.fault(at, lasts, fault);
-                }
+            if orderly == Some(n) {
+                draft.ask(at, who, Wish::Reboot);
+            } else {
+                let fault = draft.rng.pick(&[Fault::PowerCut(who), Fault::Crash(who, ms(300))]);
+                draft.fault(at, lasts, fault);
             }
             at += secs(12) + draft.rng.time(ms(0), secs(2));
         }
@@ -301,9 +300,10 @@ pub(super) const CLONES: Scenario = Scenario {
         draft.plan.cluster.agents = if everywhere { 3 } else { 2 };
         let at = draft.moment();
         let who = draft.rng.index(3);
-        match everywhere {
-            true => draft.split(at, secs(6), [who].into_iter().collect()),
-            false => draft.fault(at, secs(9), Fault::PowerCut(who)),
+        if everywhere {
+            draft.split(at, secs(6), [who].into_iter().collect());
+        } else {
+            draft.fault(at, secs(9), Fault::PowerCut(who));
         }
     },
     judge: |plan, facts, _| {

@@ -118,10 +118,8 @@ pub(super) const SPARE_HAS_ROOM: Scenario = Scenario {
             format!("the spare should have group {}: {holder:?}", one + 1)
         })?;
         let groups = &plan.cluster.groups;
-        let (in_, out) = match groups[one].priority > groups[two].priority {
-            true => (one, two),
-            false => (two, one),
-        };
+        let (in_, out) =
+            if groups[one].priority > groups[two].priority { (one, two) } else { (two, one) };
         let holders = (facts.holder(in_, at(1)), facts.holder(out, at(1)));
         expect(holders == (Some(3), None), || {
             format!("the spare has room for group {} only: {holders:?}", in_ + 1)

@@ -193,10 +193,7 @@ pub(super) const RELOAD_COORDINATOR_DIES: Scenario = Scenario {
             .map(|first| GroupPlan { prefer: prefer(first), ..GroupPlan::default() })
             .collect();
         draft.plan.patience = Some(ms(500));
-        let who = match draft.rng.chance(700) {
-            true => 0,
-            false => draft.rng.index(nodes),
-        };
+        let who = if draft.rng.chance(700) { 0 } else { draft.rng.index(nodes) };
         let by = (who + 1 + draft.rng.index(nodes - 1)) % nodes;
         let at = draft.moment();
         let at = reload(draft, at, File::Remade, by);

@@ -24,10 +24,7 @@ fn instances(draft: &mut Draft) {
 /// no start. For data it includes the watchdog's timeout.
 fn promoted_within(plan: &Plan) -> core::time::Duration {
     let timing = draft::timing(plan);
-    let guard = match plan.cluster.guarded(0) {
-        true => timing.guard + timing.lease,
-        false => ms(0),
-    };
+    let guard = if plan.cluster.guarded(0) { timing.guard + timing.lease } else { ms(0) };
     many_bound(plan) + guard
 }
 
@@ -90,13 +87,12 @@ pub(super) const DEMOTE_HANGS: Scenario = Scenario {
             draft.fault(at, secs(14), Fault::Unkillable(0));
         }
         let guarded = draft.plan.cluster.guarded(0);
-        match !guarded && draft.rng.chance(300) {
+        if !guarded && draft.rng.chance(300) {
             // Without a lease there is no time for the hook: the instance is killed at once.
-            true => draft.split(at + ms(300), secs(10), [0].into_iter().collect()),
-            false => {
-                let wish = draft.rng.pick(&[Wish::Move(1), Wish::Standby(0)]);
-                draft.ask(at + ms(300), 0, wish);
-            }
+            draft.split(at + ms(300), secs(10), [0].into_iter().collect());
+        } else {
+            let wish = draft.rng.pick(&[Wish::Move(1), Wish::Standby(0)]);
+            draft.ask(at + ms(300), 0, wish);
         }
     },
     judge: |plan, facts, _| {
@@ -135,13 +131,15 @@ pub(super) const ROLES: Scenario = Scenario {
             // No gate demotes an instance, and only a group with data waits for the reset of its
             // node. So only data allows these faults.
             let heavy = [Fault::Stall(who), Fault::Stuck(who), Fault::Unkillable(who)];
-            let fault = match guarded && draft.rng.chance(500) {
-                true => draft.rng.pick(&heavy),
-                false => draft.rng.pick(&light),
+            let fault = if guarded && draft.rng.chance(500) {
+                draft.rng.pick(&heavy)
+            } else {
+                draft.rng.pick(&light)
             };
-            match draft.rng.chance(300) {
-                true => draft.split(at, lasts, [who].into_iter().collect()),
-                false => draft.fault(at, lasts, fault),
+            if draft.rng.chance(300) {
+                draft.split(at, lasts, [who].into_iter().collect());
+            } else {
+                draft.fault(at, lasts, fault);
             }
             let wish = Wish::Move(draft.rng.index(nodes));
             if draft.rng.chance(300) {

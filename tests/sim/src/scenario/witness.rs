@@ -206,8 +206,11 @@ pub(super) const WITNESS_FAR: Scenario = Scenario {
         let at = draft.moment();
         draft.fault(at, secs(3), Fault::PowerCut(1));
     },
-    judge: |plan, facts, story| match facts.slow_witness {
-        true => expect(plan.wires[0].1.delay > ms(35), || "a near witness counts as slow".into()),
-        false => undisturbed(plan, facts, story),
+    judge: |plan, facts, story| {
+        if facts.slow_witness {
+            expect(plan.wires[0].1.delay > ms(35), || "a near witness counts as slow".into())
+        } else {
+            undisturbed(plan, facts, story)
+        }
     },
 };

@@ -136,7 +136,7 @@ pub(crate) struct TooComplex;
 /// The packets of the first list that are not in the second.
 pub(crate) fn without(these: &[Packets], those: &[Packets]) -> Result<Vec<Packets>, TooComplex> {
     those.iter().try_fold(these.to_vec(), |rest, other| {
-        let parts = Vec::from_iter(rest.iter().flat_map(|part| part.without(other)));
+        let parts: Vec<_> = rest.iter().flat_map(|part| part.without(other)).collect();
         if parts.len() > PARTS { Err(TooComplex) } else { Ok(parts) }
     })
 }

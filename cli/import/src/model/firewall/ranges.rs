@@ -13,7 +13,7 @@ impl FromIterator<(u128, u128)> for Ranges {
     /// Sorts inclusive ranges, drops the empty ones, and merges those that overlap or touch.
     fn from_iter<T: IntoIterator<Item = (u128, u128)>>(ranges: T) -> Self {
         let mut sorted: Vec<(u128, u128)> =
-            Vec::from_iter(ranges.into_iter().filter(|(first, last)| first <= last));
+            ranges.into_iter().filter(|(first, last)| first <= last).collect();
         sorted.sort_unstable();
         sorted.dedup_by(|&mut (next_first, next_last), (_, kept_last)| {
             let touches = next_first <= kept_last.saturating_add(1);
@@ -56,7 +56,7 @@ pub(crate) fn addresses(text: &str) -> Option<(u128, u128)> {
 impl Ranges {
     /// The numbers from `first` to `last`, both included.
     pub(crate) fn span(first: u128, last: u128) -> Self {
-        Self::from_iter([(first, last)])
+        [(first, last)].into_iter().collect()
     }
 
     /// The set of exactly these numbers.
@@ -132,7 +132,7 @@ impl Ranges {
         // No IPv6 packet has a mapped address, so IPv6 networks need not avoid them.
         let gap = (!is_ipv4 && own.has(IPV4.0 - 1)).then_some(IPV4);
         let mut networks = Vec::new();
-        for (first, last) in Self::from_iter(own.iter().chain(gap)).iter() {
+        for (first, last) in own.iter().chain(gap).collect::<Self>().iter() {
             let mut next = Some(first);
             while let Some(first) = next.filter(|first| *first <= last) {
                 let fits = (last - first).checked_add(1).map_or(128, u128::ilog2);
@@ -155,7 +155,7 @@ mod tests {
 
     #[test]
     fn ranges_become_the_fewest_networks() {
-        let read = |text| Ranges::from_iter(addresses(text));
+        let read = |text| addresses(text).into_iter().collect::<Ranges>();
         assert_eq!(
             read("10.0.0.3-10.0.0.8").networks(true),
             ["10.0.0.3", "10.0.0.4/30", "10.0.0.8"]

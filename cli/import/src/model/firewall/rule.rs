@@ -125,7 +125,7 @@ impl Rule {
         is_negated: bool,
         values: &[&str],
     ) -> Option<()> {
-        let lower = Vec::from_iter(values.iter().map(|value| value.to_lowercase()));
+        let lower: Vec<_> = values.iter().map(|value| value.to_lowercase()).collect();
         let has = |words: &str| lower.iter().any(|value| is_in(words, value));
         let parsed = |parse: fn(&str) -> Option<(u128, u128)>| {
             lower.iter().map(|value| parse(value)).collect::<Option<Ranges>>()
@@ -149,7 +149,9 @@ impl Rule {
                     Field::To,
                     ["224.0.0.0/4", "ff00::/8"].into_iter().filter_map(addresses).collect(),
                 ),
-                "broadcast" => (Field::To, Ranges::from_iter(addresses("255.255.255.255"))),
+                "broadcast" => {
+                    (Field::To, addresses("255.255.255.255").into_iter().collect::<Ranges>())
+                }
                 _ => return None,
             },
             Subject::State if has("dnat") && !has("new") => (Field::Translated, Ranges::of([1])),

@@ -296,9 +296,10 @@ fn scored(words: &[Word]) -> (Option<String>, Vec<Word>) {
     };
     let score = score.to_owned();
     let behind = behind.to_owned();
-    match behind.is_empty() {
-        true => drop(words.remove(0)),
-        false => words[0].text = behind,
+    if behind.is_empty() {
+        drop(words.remove(0));
+    } else {
+        words[0].text = behind;
     }
     (Some(score), words)
 }

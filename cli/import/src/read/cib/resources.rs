@@ -86,9 +86,10 @@ impl<'a> Reader<'a> {
         }
 
         if promotable && recipe(&agent_of(inner)) != Some("ocf-stateful") {
-            let why = match inner.is("group") {
-                true => "only a single service can be promotable, not a group: write it by hand",
-                false => ROLES,
+            let why = if inner.is("group") {
+                "only a single service can be promotable, not a group: write it by hand"
+            } else {
+                ROLES
             };
             let what = format!("{id} ({})", agent_of(inner));
             self.lost_roles.insert(id.to_owned());
@@ -143,10 +144,8 @@ impl<'a> Reader<'a> {
         id: &str,
         clones: Option<String>,
     ) -> Option<String> {
-        let mut primitives: Vec<&Element> = match node.is("primitive") {
-            true => vec![node],
-            false => node.inside(&["primitive"]).collect(),
-        };
+        let mut primitives: Vec<&Element> =
+            if node.is("primitive") { vec![node] } else { node.inside(&["primitive"]).collect() };
         let alone = primitives.len() == 1 && std::ptr::eq(whole, node);
         if !node.is("primitive")
             && let Some(off) = primitives.iter().position(|n| self.stopped(n))

@@ -92,9 +92,10 @@ impl<'a> Reader<'a> {
         if self.fences.contains(id) {
             self.note(rule, "not needed: any node may use the fence device of another one");
         } else if home.is_none() {
-            match self.homes.contains_key(id) {
-                true => self.note(rule, &format!("{id} is not promotable")),
-                false => self.dropped(rule, &format!("it refers to {id}, which was not imported")),
+            if self.homes.contains_key(id) {
+                self.note(rule, &format!("{id} is not promotable"));
+            } else {
+                self.dropped(rule, &format!("it refers to {id}, which was not imported"));
             }
         }
         home

@@ -26,10 +26,12 @@ pub(super) fn is_saved(text: &str) -> bool {
 fn words(line: &str) -> Vec<String> {
     let line = line.replace("\\\"", "'");
     let parts = line.split('"').zip([false, true].into_iter().cycle());
-    let words = parts.flat_map(|(part, is_quoted)| match is_quoted {
-        true => vec![part],
-        false => part.split_whitespace().collect(),
-    });
+    let words =
+        parts.flat_map(
+            |(part, is_quoted)| {
+                if is_quoted { vec![part] } else { part.split_whitespace().collect() }
+            },
+        );
     words.map(str::to_owned).collect()
 }
 
@@ -68,7 +70,7 @@ pub(super) fn read(file @ (path, text): File<'_>) -> Result<Vec<Chain>, Fault> {
             drops: policy == "DROP",
             rules: Vec::new(),
         };
-        match (&Vec::from_iter(words.iter().map(String::as_str))[..], table.as_deref()) {
+        match (&words.iter().map(String::as_str).collect::<Vec<_>>()[..], table.as_deref()) {
             ([] | ["-F" | "-X" | "-Z"], _) => {}
             (["COMMIT", ..], _) => table = None,
             ([name, ..], _) if let Some(name) = name.strip_prefix('*') => {
@@ -142,7 +144,7 @@ fn parse_rule(words: &[&str]) -> Rule {
         let is_text = option == "--comment" || option.ends_with("-prefix");
         let value =
             words.next_if(|word| is_text || !word.starts_with(['-', '!'])).unwrap_or_default();
-        let list = Vec::from_iter(value.split(','));
+        let list: Vec<_> = value.split(',').collect();
         match (option, value) {
             ("-m" | "--match", name) if is_in(PLAIN_MATCHES, name) => {}
             _ if is_in(IGNORED, option) => {}
@@ -169,7 +171,7 @@ fn parse_rule(words: &[&str]) -> Rule {
                 rule.add_flags(
                     is_negated,
                     &list,
-                    &Vec::from_iter(words.next().unwrap_or_default().split(',')),
+                    &words.next().unwrap_or_default().split(',').collect::<Vec<_>>(),
                 );
             }
             _ => {

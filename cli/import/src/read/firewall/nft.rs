@@ -28,7 +28,7 @@ type Sets = BTreeMap<(String, String), Option<Vec<Statement>>>;
 
 /// Whether the text is a file of nftables: its interpreter is nft, or it has a command of nft.
 pub(super) fn is_ruleset(text: &str) -> bool {
-    let is_command = |line: &str| match Vec::from_iter(line.split_whitespace())[..] {
+    let is_command = |line: &str| match line.split_whitespace().collect::<Vec<_>>()[..] {
         ["flush", "ruleset"] => true,
         ["add" | "insert", "rule" | "table" | "chain", family, ..] => {
             is_in(FAMILIES, family) || text.contains(" hook ")
@@ -378,7 +378,7 @@ impl Reader<'_, '_> {
     fn read_in_chain(&mut self, statement: &Statement, position: usize) {
         let items = self.expand(&statement.items, 0);
         let (chain, rules) = &mut self.chains[position];
-        match &Vec::from_iter(items.iter().map(Item::text))[..] {
+        match &items.iter().map(Item::text).collect::<Vec<_>>()[..] {
             ["type", kind, "hook", name, rest @ ..] => {
                 // The families `ip`, `ip6` and `inet`.
                 let is_ip = chain.table.starts_with('i');

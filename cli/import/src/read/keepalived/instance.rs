@@ -147,9 +147,10 @@ impl Instance {
     fn addresses(&mut self, draft: &mut Draft, lines: &[Statement]) {
         for line in lines {
             let Some(address) = line.parsed(0, address) else {
-                let why = match line.keyword().contains('$') {
-                    true => "this variable is not defined in the given files",
-                    false => NO_ADDRESS,
+                let why = if line.keyword().contains('$') {
+                    "this variable is not defined in the given files"
+                } else {
+                    NO_ADDRESS
                 };
                 draft.lost(&line.place, &line.shown(), why);
                 continue;

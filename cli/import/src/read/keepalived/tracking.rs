@@ -28,12 +28,11 @@ pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
         Some(words.join(" ").trim_matches('\'').to_owned())
     };
     let script = value("script").unwrap_or_default();
-    let words = Vec::from_iter(
-        script
-            .split_whitespace()
-            .filter(|word| !word.starts_with('-'))
-            .filter_map(|word| word.rsplit('/').next()),
-    );
+    let words: Vec<_> = script
+        .split_whitespace()
+        .filter(|word| !word.starts_with('-'))
+        .filter_map(|word| word.rsplit('/').next())
+        .collect();
     let process = match words[..] {
         ["pgrep" | "pidof" | "killall" | "pkill", name]
         | ["systemctl", "is-active" | "status", name] => Some(name.to_owned()),

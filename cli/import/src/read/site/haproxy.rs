@@ -20,9 +20,10 @@ const BEFORE_FILES: &str = "crt crt-list ca-file ca-verify-file crl-file ssl-dh-
 fn lines(text: &str) -> impl Iterator<Item = (usize, &str, &str, Vec<&str>)> {
     let mut section = "";
     (1..).zip(text.lines()).map(move |(number, line)| {
-        let words = Vec::from_iter(
-            uncommented(line).split_whitespace().map(|word| word.trim_matches(['"', '\''])),
-        );
+        let words: Vec<_> = uncommented(line)
+            .split_whitespace()
+            .map(|word| word.trim_matches(['"', '\'']))
+            .collect();
         section = words.first().copied().filter(|word| is_in(SECTIONS, word)).unwrap_or(section);
         (number, line, section, words)
     })

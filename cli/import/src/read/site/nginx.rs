@@ -138,7 +138,7 @@ pub(super) fn default_main_file(files: &[File<'_>]) -> String {
     format!(
         "# kodo: written for the site files, which came without nginx.conf\nworker_processes auto;\nevents {{\n    worker_connections 4096;\n}}\n\
          http {{\n    include /etc/nginx/mime.types;\n    default_type application/octet-stream;\n    sendfile on;\n{}}}\n",
-        String::from_iter(includes)
+        includes.collect::<String>()
     )
 }
 
@@ -201,9 +201,14 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
     }
     for (place, name) in &seen.unknown {
         site.is_incomplete |= !seen.has_other_module;
-        match seen.has_other_module {
-            true => site.draft.guessed(place, name, "this directive is taken for one of a module that `load_module` names"),
-            false => site.draft.lost(place, name, "Debian's nginx does not start with this directive: remove it, or write the `load_module` line of a module that Debian packages, and import again"),
+        if seen.has_other_module {
+            site.draft.guessed(
+                place,
+                name,
+                "this directive is taken for one of a module that `load_module` names",
+            );
+        } else {
+            site.draft.lost(place, name, "Debian's nginx does not start with this directive: remove it, or write the `load_module` line of a module that Debian packages, and import again");
         }
     }
     if let Some(place) = &seen.challenge {
@@ -255,10 +260,9 @@ fn end_of_http(site: &Site<'_>, seen: &Seen) -> String {
     let settings = settings.filter(|setting| {
         setting.split(' ').next().is_some_and(|name| !seen.in_http.contains(name))
     });
-    let buffers =
-        String::from_iter(settings.map(|setting| {
-            ["    ", &setting, ";   # kodo: a node has no disk for bodies\n"].concat()
-        }));
+    let buffers: String = settings
+        .map(|setting| ["    ", &setting, ";   # kodo: a node has no disk for bodies\n"].concat())
+        .collect();
     format!(
         "{log}{buffers}    server {{ listen 127.0.0.1:{}; access_log off; return 200; }}   # kodo: for the node's health check\n",
         site.port
@@ -294,7 +298,7 @@ fn adapt_file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
     let secure = with_ssl_on(&all);
     for (position, Statement { words, end, span, line }) in all.into_iter().enumerate() {
         let place = Place { line, ..start.clone() };
-        let words = Vec::from_iter(words.iter().map(String::as_str));
+        let words: Vec<_> = words.iter().map(String::as_str).collect();
         let mut new = text[span.clone()].to_owned();
         let is_data = seen
             .blocks
@@ -394,7 +398,7 @@ fn modernize(
         }
         ["ssl", _] => String::new(),
         ["listen", ..] if words.contains(&"spdy") || (is_secure && !words.contains(&"ssl")) => {
-            let mut new = Vec::from_iter(words.iter().copied().filter(|word| *word != "spdy"));
+            let mut new: Vec<_> = words.iter().copied().filter(|word| *word != "spdy").collect();
             new.extend((is_secure && !words.contains(&"ssl")).then_some("ssl"));
             new.join(" ") + ";"
         }
@@ -468,7 +472,7 @@ fn adapt_directive(
             let kept = rest.iter().filter(|word| {
                 !["buffer=", "flush=", "gzip"].iter().any(|key| word.starts_with(key))
             });
-            let kept = String::from_iter(kept.flat_map(|word| [" ", word]));
+            let kept: String = kept.flat_map(|word| [" ", word]).collect();
             return Some((
                 format!("access_log /dev/stdout{kept};"),
                 "this goes to the syslog servers",
@@ -515,9 +519,10 @@ fn adapt_directive(
         }
         "root" | "alias" => _ = site.carry_over(place, &absolute(PREFIX, value)),
         _ if name.ends_with("_cache_path") || name.ends_with("_temp_path") => {
-            match name.ends_with("_cache_path") {
-                true => site.draft.lost(place, name, &format!("{LITTLE_ROOM}: set `max_size=8m`, and do not cache larger answers, which would be cut off")),
-                false => site.draft.note(place, name, LITTLE_ROOM),
+            if name.ends_with("_cache_path") {
+                site.draft.lost(place, name, &format!("{LITTLE_ROOM}: set `max_size=8m`, and do not cache larger answers, which would be cut off"));
+            } else {
+                site.draft.note(place, name, LITTLE_ROOM);
             }
             site.writable.insert(absolute(PREFIX, value));
         }

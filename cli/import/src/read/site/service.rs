@@ -22,9 +22,10 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place) {
     };
     let mut words =
         vec![("files", format!("\"{directory}\"   # {remark}")), ("files_at", quoted("/"))];
-    let others = BTreeSet::from_iter(ports.into_iter().filter(|other| *other != port));
+    let others: BTreeSet<_> = ports.into_iter().filter(|other| *other != port).collect();
     words.extend(
-        (!others.is_empty()).then(|| ("other_ports", format!("{:?}", Vec::from_iter(others)))),
+        (!others.is_empty())
+            .then(|| ("other_ports", format!("{:?}", others.into_iter().collect::<Vec<_>>()))),
     );
     words.push((
         "open_files",
@@ -49,15 +50,18 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place) {
             return known.words.extend(words);
         }
     }
-    let public = Vec::from_iter(
-        addresses.into_iter().filter(|address| !address.is_some_and(|ip| ip.is_loopback())),
-    );
+    let public: Vec<_> = addresses
+        .into_iter()
+        .filter(|address| !address.is_some_and(|ip| ip.is_loopback()))
+        .collect();
     if draft.vips().next().is_none() {
-        let mut vips = Vec::from_iter(
-            BTreeSet::from_iter(public.iter().flatten())
-                .into_iter()
-                .map(|address| Vip::new((*address, None), None, &place)),
-        );
+        let mut vips: Vec<_> = public
+            .iter()
+            .flatten()
+            .collect::<BTreeSet<_>>()
+            .into_iter()
+            .map(|address| Vip::new((*address, None), None, &place))
+            .collect();
         vips.extend(vips.is_empty().then(|| Vip::placeholder(&place)));
         let name = draft.fresh("front");
         draft.group(Group {
@@ -79,7 +83,7 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place) {
             .filter_map(Member::vip)
             .any(|vip| !listens_on_vip || is_bound(vip))
     };
-    let homes = Vec::from_iter((0..draft.groups.len()).filter(serves));
+    let homes: Vec<_> = (0..draft.groups.len()).filter(serves).collect();
     let service = Service {
         name: draft.fresh(recipe),
         was: program.file().to_owned(),
@@ -142,9 +146,9 @@ fn take_watches(draft: &mut Draft, recipe: &str, ports: &BTreeSet<u16>) -> Words
                 && numbers.any(|number| ports.contains(&number)))
     };
     let has_process = all.iter().any(|watch| names_it(watch) && watch.process.is_some());
-    let own = Vec::from_iter(
-        all.extract_if(.., |watch| names_it(watch) && watch.process.is_some() == has_process),
-    );
+    let own: Vec<_> = all
+        .extract_if(.., |watch| names_it(watch) && watch.process.is_some() == has_process)
+        .collect();
     for Watch { place, was, process, probe, .. } in &own {
         let times = if *probe == own[0].probe {
             "its times".to_owned()

@@ -27,10 +27,11 @@ impl Writer<'_> {
         for chain in self.chains.iter().filter(|chain| chain.hook == Some(Hook::SourceNat)) {
             translations.extend(chain.flatten(self.chains, &self.packets(Hook::SourceNat))?);
         }
-        let lans = Vec::from_iter(self.lans().numbers());
-        let pairs = Vec::from_iter(lans.iter().flat_map(|from| {
-            lans.iter().filter(move |to| *to != from).map(move |to| (*from, *to))
-        }));
+        let lans: Vec<_> = self.lans().numbers().collect();
+        let pairs: Vec<_> = lans
+            .iter()
+            .flat_map(|from| lans.iter().filter(move |to| *to != from).map(move |to| (*from, *to)))
+            .collect();
         let accepted = old
             .iter()
             .enumerate()

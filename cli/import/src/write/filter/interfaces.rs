@@ -41,7 +41,7 @@ pub(super) fn resolve(
                 }
                 all.extend(lans.iter());
             }
-            let lans = Ranges::from_iter(all);
+            let lans: Ranges = all.into_iter().collect();
             let is_known =
                 rule.unknown.as_ref().is_none_or(|unknown| !unknown.starts_with("the interface"));
             rule.packets = rule

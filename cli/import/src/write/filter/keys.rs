@@ -34,7 +34,7 @@ pub(super) fn ports(packets: &Packets) -> Words {
                 let name = kodo_config::filter::protocol_name(number);
                 if name.starts_with(char::is_numeric) { name } else { quoted(name) }
             });
-        return vec![("protocols", format!("[{}]", Vec::from_iter(names).join(", ")))];
+        return vec![("protocols", format!("[{}]", names.collect::<Vec<_>>().join(", ")))];
     }
     tcp_and_udp(packets)
 }
@@ -52,5 +52,5 @@ fn port_list(ports: &Ranges) -> String {
     let ranges = ports.iter().map(|(first, last)| {
         if first == last { first.to_string() } else { quoted(format!("{first}-{last}")) }
     });
-    format!("[{}]", Vec::from_iter(ranges).join(", "))
+    format!("[{}]", ranges.collect::<Vec<_>>().join(", "))
 }

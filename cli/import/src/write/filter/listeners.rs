@@ -50,12 +50,10 @@ impl Writer<'_> {
             let by_policy = without(&admitted, &allowed)?;
             // A port that its service lists is open unless denied; any other is closed unless
             // allowed.
-            let (verdict, packets) = match is_listed {
-                true => (
-                    Verdict::Drop,
-                    undecided(without(&all, &by_policy)?, &[allowed, denied].concat())?,
-                ),
-                false => (Verdict::Accept, by_policy),
+            let (verdict, packets) = if is_listed {
+                (Verdict::Drop, undecided(without(&all, &by_policy)?, &[allowed, denied].concat())?)
+            } else {
+                (Verdict::Accept, by_policy)
             };
             new.extend((!packets.is_empty()).then(|| Decision { rule: rule(verdict), packets }));
         }

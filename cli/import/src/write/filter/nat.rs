@@ -81,8 +81,8 @@ impl Writer<'_> {
     /// The NAT rules of a hook, each without the packets that earlier rules exempt. Reports the
     /// rules that cannot be expressed.
     fn translations(&mut self, hook: Hook) -> Result<Vec<Decision>, TooComplex> {
-        let mut chains =
-            Vec::from_iter(self.chains.iter().filter(|chain| chain.hook == Some(hook)));
+        let mut chains: Vec<_> =
+            self.chains.iter().filter(|chain| chain.hook == Some(hook)).collect();
         chains.sort_by_key(|chain| chain.priority);
         let mut translations = Vec::new();
         for chain in chains {
@@ -139,9 +139,12 @@ impl Writer<'_> {
             self.report(Weight::Lost, rule, "`to` takes one address with at most one port");
             return Ok(());
         };
-        let vips = Vec::from_iter(
-            self.draft.vips().filter(|vip| vip.address.is_ipv4() == to.address.is_ipv4()).cloned(),
-        );
+        let vips: Vec<_> = self
+            .draft
+            .vips()
+            .filter(|vip| vip.address.is_ipv4() == to.address.is_ipv4())
+            .cloned()
+            .collect();
         let addresses = Ranges::of(vips.iter().map(|vip| number(vip.address)));
         let mut found = Vec::new();
         let names_vips = addresses.covers(&rule.packets[Field::To]);
@@ -153,7 +156,8 @@ impl Writer<'_> {
             let at_vip = [Packets::default()
                 .with(Field::To, Ranges::host(vip.address))
                 .with(Field::Translated, Ranges::of([0]))];
-            let mut own = common(&Vec::from_iter(packets.iter().filter(selects).cloned()), &at_vip);
+            let mut own =
+                common(&packets.iter().filter(selects).cloned().collect::<Vec<_>>(), &at_vip);
             found.extend((!own.is_empty()).then(|| vip.address.to_string()));
             for earlier in ports.iter().filter(|earlier| earlier.to != to) {
                 let rest = without(&own, std::slice::from_ref(&earlier.packets))?;
@@ -212,7 +216,7 @@ impl Writer<'_> {
         let same_host = earlier.iter().filter(|other| other.to == port.to);
         for packets in without(
             &[port.on_all_lans()],
-            &Vec::from_iter(same_host.map(ForwardedPort::on_all_lans)),
+            &same_host.map(ForwardedPort::on_all_lans).collect::<Vec<_>>(),
         )? {
             let mut keys = vip_keys(&port.vip);
             let clients = keys::list("from", &keys::networks(&packets, Field::From));

@@ -41,15 +41,15 @@ impl Writer<'_> {
         hook: Hook,
         first: &Place,
     ) -> Result<Vec<Decision>, TooComplex> {
-        let mut chains =
-            Vec::from_iter(self.chains.iter().filter(|chain| chain.hook == Some(hook)));
+        let mut chains: Vec<_> =
+            self.chains.iter().filter(|chain| chain.hook == Some(hook)).collect();
         // Only the rules of the last chain stay as they are written.
         chains.sort_by_key(|chain| (chain.drops, count_accepting_rules(chain)));
         let all = self.packets(hook);
         let mut decisions = Vec::new();
         for (position, chain) in chains.iter().enumerate() {
-            let later =
-                Vec::from_iter(chains[position + 1..].iter().map(|chain| chain.scope(&all)));
+            let later: Vec<_> =
+                chains[position + 1..].iter().map(|chain| chain.scope(&all)).collect();
             let own = self.flatten(chain, hook)?;
             let mut passed = Vec::new();
             self.report_defaults(chain, hook, &own);
@@ -65,7 +65,7 @@ impl Writer<'_> {
         }
         // Without a chain, the kernel accepts all. An IP version without any table may be in a file that is missing.
         let scopes = |chains: &mut dyn Iterator<Item = &Chain>| {
-            Vec::from_iter(chains.map(|chain| chain.scope(&all)))
+            chains.map(|chain| chain.scope(&all)).collect::<Vec<_>>()
         };
         let mut unfiltered =
             without(std::slice::from_ref(&all), &scopes(&mut chains.iter().copied()))?;
@@ -207,11 +207,15 @@ impl Writer<'_> {
 
     /// The keys of the tables for these packets: one for each pair of LANs.
     fn rule_keys(&self, hook: Hook, packets: &Packets) -> Vec<Words> {
-        let lans = |key, side| match packets[side].covers(&self.lans()) {
-            true => vec![None],
-            false => Vec::from_iter(
-                packets[side].numbers().map(|lan| Some((key, (lan + 1).to_string()))),
-            ),
+        let lans = |key, side| {
+            if packets[side].covers(&self.lans()) {
+                vec![None]
+            } else {
+                packets[side]
+                    .numbers()
+                    .map(|lan| Some((key, (lan + 1).to_string())))
+                    .collect::<Vec<_>>()
+            }
         };
         let mut selection = keys::addresses(packets);
         if !packets.has_all(Field::Protocol) {
@@ -221,12 +225,11 @@ impl Writer<'_> {
         let mut tables = Vec::new();
         for from_lan in lans("from_lan", Field::In) {
             for to_lan in lans("to_lan", Field::Out) {
-                let mut keys = Vec::from_iter(
-                    [forward.clone(), from_lan.clone(), to_lan]
-                        .into_iter()
-                        .flatten()
-                        .chain(selection.clone()),
-                );
+                let mut keys: Vec<_> = [forward.clone(), from_lan.clone(), to_lan]
+                    .into_iter()
+                    .flatten()
+                    .chain(selection.clone())
+                    .collect();
                 // A table needs a key.
                 keys.extend(
                     keys::list("from", &keys::networks(packets, Field::From))

@@ -84,9 +84,10 @@ impl Net {
 
     /// The address of this family with that number.
     fn address(&self, number: u128) -> IpAddr {
-        match self.is_v4() {
-            true => IpAddr::V4(u32::try_from(number).unwrap_or(u32::MAX).into()),
-            false => IpAddr::V6(number.into()),
+        if self.is_v4() {
+            IpAddr::V4(u32::try_from(number).unwrap_or(u32::MAX).into())
+        } else {
+            IpAddr::V6(number.into())
         }
     }
 }

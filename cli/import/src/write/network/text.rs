@@ -24,9 +24,10 @@ impl Network {
 pub(crate) fn ports(out: &mut String, network: &Network, node: usize, name: &str) {
     for (at, port) in network.ports.iter().enumerate() {
         let was = port.interface.as_ref().map(|interface| format!("   # was {}", interface.name));
-        let role = match port.crossover {
-            true => "\"crossover\"   # a cable or switch between the nodes only",
-            false => "\"lan\"",
+        let role = if port.crossover {
+            "\"crossover\"   # a cable or switch between the nodes only"
+        } else {
+            "\"lan\""
         };
         let _ = writeln!(out, "\n[[node.nic]]{}\nrole = {role}", was.unwrap_or_default());
         hardware(out, network, network.wire(at), (node, name));
@@ -65,14 +66,15 @@ fn hardware(out: &mut String, network: &Network, wire: usize, (node, name): (usi
     let given = macs.find(|(_, at)| *at == Some(wire)).map(|(mac, _)| mac.clone());
     let mark = if given.is_some() { "" } else { "   # REPLACE: the NIC's MAC address" };
     let first = given.unwrap_or_else(|| placeholder(1));
-    let _ = match is_bond(wire) {
-        true => writeln!(
+    let _ = if is_bond(wire) {
+        writeln!(
             out,
             "bond = [{}]   # REPLACE: the MAC addresses of the bond's NICs\n\
              bond_mode = \"active-backup\"   # REPLACE: \"802.3ad\" if the switch uses LACP",
             listed([first, placeholder(2)])
-        ),
-        false => writeln!(out, "mac = {}{mark}", quoted(first)),
+        )
+    } else {
+        writeln!(out, "mac = {}{mark}", quoted(first))
     };
 }
 

@@ -124,9 +124,10 @@ impl Engine {
         let by = |off: NodeSet| self.electorate_without(off).authority(next.members);
         let before = self.views.not_counted();
         let union = next.written_off.union(before);
-        let enough = match union == next.written_off {
-            true => by(union) != Authority::None,
-            false => by(next.written_off) != Authority::None && by(union) == Authority::Own,
+        let enough = if union == next.written_off {
+            by(union) != Authority::None
+        } else {
+            by(next.written_off) != Authority::None && by(union) == Authority::Own
         };
         let theirs = self.reported(next.coordinator).and_then(|reported| reported.view);
         let newer = theirs.is_some_and(|theirs| {
@@ -209,9 +210,12 @@ impl Engine {
     /// that they are dead, or refuse for a reason. So have all nodes before the first view, or a short
     /// outage would let each of them start the groups alone.
     fn vote_deadline(&self, voters: NodeSet) -> Now {
-        let patience = |node: NodeId| match self.is_member(node) || self.view().is_none() {
-            true => self.config.timing.deadtime,
-            false => limits::MISSED * self.interval(node),
+        let patience = |node: NodeId| {
+            if self.is_member(node) || self.view().is_none() {
+                self.config.timing.deadtime
+            } else {
+                limits::MISSED * self.interval(node)
+            }
         };
         let others = voters.without(self.config.me);
         self.views.ballot_since() + others.iter().map(patience).max().unwrap_or(Now::ZERO)
@@ -293,9 +297,10 @@ impl Engine {
         }
         for peer in unsure.iter() {
             if !core::mem::replace(&mut *self.grants.absent[peer.index()].doubted, true) {
-                self.outbox.log(match self.witness.is_some() && self.abstains() {
-                    true => Event::Abstains { peer },
-                    false => Event::NoEvidence { peer, ping: self.ping_age(now) },
+                self.outbox.log(if self.witness.is_some() && self.abstains() {
+                    Event::Abstains { peer }
+                } else {
+                    Event::NoEvidence { peer, ping: self.ping_age(now) }
                 });
             }
         }

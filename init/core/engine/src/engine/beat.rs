@@ -213,9 +213,10 @@ impl Engine {
         let answered = self.is_answered();
         let due = |node: NodeId| {
             let incarnation = self.alive(node)?;
-            match answered {
-                true => self.renews_until(node),
-                false => Some(incarnation.fresh_at + self.interval(node) * 3 / 2),
+            if answered {
+                self.renews_until(node)
+            } else {
+                Some(incarnation.fresh_at + self.interval(node) * 3 / 2)
             }
         };
         if let Some(due) = self.fellows().iter().filter_map(due).min() {

@@ -163,11 +163,13 @@ impl Engine {
         let replaced = self.is_clone(id) && self.runs_on_one_of(others, id);
         let follows = |order: &&Order| order.first == id && order.must;
         let runs = |order: &Order| {
-            let members = match self.promotes(order.then, id) {
+            let members = if self.promotes(order.then, id) {
                 // The other instances may stop.
-                true => NodeSet::only(me),
-                false if replaced => NodeSet::EMPTY,
-                false => self.members(),
+                NodeSet::only(me)
+            } else if replaced {
+                NodeSet::EMPTY
+            } else {
+                self.members()
             };
             let up = |node: NodeId| match self.phase_on(node, order.then) {
                 Phase::Idle => false,

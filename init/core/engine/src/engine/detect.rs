@@ -322,9 +322,10 @@ impl Engine {
         }
         let me = self.config.me;
         for node in self.config.node_ids() {
-            let reachable = match node == me {
-                true => Some(self.reaches_clients(now)),
-                false => self.reported(node).map(|reported| reported.reachable),
+            let reachable = if node == me {
+                Some(self.reaches_clients(now))
+            } else {
+                self.reported(node).map(|reported| reported.reachable)
             };
             let before = self.detection.clients[node.index()];
             if before.reachable == reachable {

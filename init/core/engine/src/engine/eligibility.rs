@@ -178,9 +178,10 @@ impl Engine {
         let all = self.counted();
         let mut mesh = [all; limits::NODES];
         for node in all.iter() {
-            let hears = match node == self.config.me {
-                true => self.mesh(),
-                false => self.reported(node).map_or(NodeSet::EMPTY, |reported| reported.mesh),
+            let hears = if node == self.config.me {
+                self.mesh()
+            } else {
+                self.reported(node).map_or(NodeSet::EMPTY, |reported| reported.mesh)
             };
             mesh[node.index()] = mesh[node.index()].both(hears);
             // Gaps are rare, so this is shorter than a walk over all pairs.

@@ -43,9 +43,10 @@ impl Engine {
 
     /// Whether a node hands its groups over, as far as heard.
     pub(super) fn hands_over(&self, node: NodeId) -> bool {
-        match node == self.config.me {
-            true => self.handing_over,
-            false => self.alive(node).is_some_and(|peer| peer.reported.outstanding.contains(node)),
+        if node == self.config.me {
+            self.handing_over
+        } else {
+            self.alive(node).is_some_and(|peer| peer.reported.outstanding.contains(node))
         }
     }
 
@@ -64,10 +65,7 @@ impl Engine {
             })
         };
         let moves = self.plan.nodes(id).lowest().is_some_and(follows);
-        match moves && !self.is_clone(id) {
-            true => Desired::Rest(Reason::Shutdown),
-            false => Desired::AsIs,
-        }
+        if moves && !self.is_clone(id) { Desired::Rest(Reason::Shutdown) } else { Desired::AsIs }
     }
 
     /// Whether a group runs or starts on any node, as far as heard.

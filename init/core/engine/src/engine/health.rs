@@ -48,10 +48,7 @@ impl Wellness {
             Some((health, since)) if !worse && health < self.reported => (health.max(read), since),
             _ => (read, now),
         };
-        let wait = match worse {
-            true => limits::ILL_AFTER,
-            false => limits::WELL_AFTER,
-        };
+        let wait = if worse { limits::ILL_AFTER } else { limits::WELL_AFTER };
         if now >= since + wait {
             self.reported = health;
             self.doubt = None;

@@ -251,11 +251,12 @@ impl Engine {
         let incarnation = self.incarnation(node)?;
         let renewed = incarnation.renewed?;
         let interval = self.interval(node);
-        Some(match self.is_answered() {
-            true => renewed + interval + PATIENCE,
+        Some(if self.is_answered() {
+            renewed + interval + PATIENCE
+        } else {
             // The heartbeats of a member that receives nothing stay fresh for longer than a lease.
-            false => (incarnation.fresh_at + (2 * interval).min(self.config.timing.warntime))
-                .min(renewed + timing::grant_overdue(interval)),
+            (incarnation.fresh_at + (2 * interval).min(self.config.timing.warntime))
+                .min(renewed + timing::grant_overdue(interval))
         })
     }
 

@@ -219,9 +219,10 @@ impl Engine {
                 standing != Some(Standing::Member)
             };
             let clients = self.detection.clients[node.index()];
-            let patience = match self.is_cut_off(node) {
-                true => limits::CUT_OFF.min(timing.warntime),
-                false => timing.warntime,
+            let patience = if self.is_cut_off(node) {
+                limits::CUT_OFF.min(timing.warntime)
+            } else {
+                timing.warntime
             };
             let lost_at = clients.lost_since.map(|since| since + patience);
             let found_at = clients.found_since.map(|since| since + timing.warntime);
@@ -295,9 +296,10 @@ impl Engine {
                 let phase = self.phase_on(*node, group);
                 return matches!(phase, Phase::Starting | Phase::Running);
             }
-            let hold = match *node == me {
-                true => own.claim.hold,
-                false => word(*node).map_or(Hold::Never, |word| word.claim.hold),
+            let hold = if *node == me {
+                own.claim.hold
+            } else {
+                word(*node).map_or(Hold::Never, |word| word.claim.hold)
             };
             hold == Hold::Holding
         };
@@ -315,10 +317,7 @@ impl Engine {
             clone || !self.is_pinned(group) || holds(node) || self.is_last_holder(*node, group)
         };
         // A group that cannot be stopped stays where it is, whatever the plan was.
-        let stuck = match clone {
-            true => None,
-            false => self.blocked_on(group).map(NodeSet::only),
-        };
+        let stuck = if clone { None } else { self.blocked_on(group).map(NodeSet::only) };
         State {
             known: members.iter().filter(has).collect(),
             banned: members.iter().filter(banned).collect(),

@@ -26,10 +26,7 @@ impl Engine {
     pub(super) fn start_failed(&mut self, now: Now, resource: ResourceId, overdue: bool) {
         self.outbox.log(Event::StartFailed { resource, overdue });
         // Counts as up until its stop is confirmed.
-        self.resources[resource.index()] = match overdue {
-            true => Member::Failed,
-            false => Member::Idle,
-        };
+        self.resources[resource.index()] = if overdue { Member::Failed } else { Member::Idle };
         let Some(id) = self.group_of(resource) else {
             return;
         };

@@ -85,9 +85,10 @@ impl Engine {
     /// The claim of `node` on a group. For another node this is the claim that it reports, or an
     /// empty claim if it is silent.
     pub(super) fn claim_of(&self, node: NodeId, id: GroupId) -> Claim {
-        match node == self.config.me {
-            true => self.groups[id.index()].claim,
-            false => self.reported(node).map(|reported| reported.claim(id)).unwrap_or_default(),
+        if node == self.config.me {
+            self.groups[id.index()].claim
+        } else {
+            self.reported(node).map(|reported| reported.claim(id)).unwrap_or_default()
         }
     }
 }

@@ -314,9 +314,10 @@ impl Engine {
         // A guarded group stops in order. If that is late, the reset ends it in time. The other nodes
         // count from the end of the lease, which may have come while this loop stood still.
         let since = self.lease_end().map_or(now, |end| end.clamp(self.gates.ticked, now));
-        let release_by = match self.config.groups[id.index()].guarded {
-            true => since + self.config.timing.guard - self.reset_margin(),
-            false => now + self.config.timing.release,
+        let release_by = if self.config.groups[id.index()].guarded {
+            since + self.config.timing.guard - self.reset_margin()
+        } else {
+            now + self.config.timing.release
         };
         let group = &mut self.groups[id.index()];
         group.yielding = true;

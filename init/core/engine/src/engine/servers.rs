@@ -121,9 +121,10 @@ impl Engine {
     /// and whether it gives way. `None` without a report.
     fn unserved_on(&self, node: NodeId, id: GroupId) -> Option<(u16, bool)> {
         let carrier = self.group_carrying_server_report(id)?;
-        let report = match node == self.config.me {
-            true => self.groups[id.index()].servers.encode_report(),
-            false => self.reported(node)?.groups[carrier.index()]?.fit,
+        let report = if node == self.config.me {
+            self.groups[id.index()].servers.encode_report()
+        } else {
+            self.reported(node)?.groups[carrier.index()]?.fit
         };
         report.map(|bits| ((bits >> 1).cast_unsigned(), bits & 1 != 0))
     }

@@ -25,21 +25,23 @@ impl Engine {
         self.claim_of(node, id).may_act()
             || (self.config.groups[id.index()].may_run(node)
                 && !self.is_banned_on(node, id)
-                && match self.is_pinned(id) {
-                    true if node == self.config.me => self.would_resume(id),
-                    true => self.is_last_holder(node, id),
-                    false => !self.registers.standby(node),
+                && if !self.is_pinned(id) {
+                    !self.registers.standby(node)
+                } else if node == self.config.me {
+                    self.would_resume(id)
+                } else {
+                    self.is_last_holder(node, id)
                 })
     }
 
     /// Whether a group is currently banned from `node`, judging by that node's last report.
     pub(super) fn is_banned_on(&self, node: NodeId, id: GroupId) -> bool {
-        match node == self.config.me {
-            true => self.is_barred(id),
-            false => self
-                .reported(node)
+        if node == self.config.me {
+            self.is_barred(id)
+        } else {
+            self.reported(node)
                 .and_then(|reported| reported.groups[id.index()])
-                .is_some_and(|word| word.banned),
+                .is_some_and(|word| word.banned)
         }
     }
 

@@ -313,10 +313,7 @@ fn step(scene: &Scene<'_>, group: usize, node: Option<NodeId>, placed: &[Placed]
         return Step::Go(cause);
     };
     if from == node {
-        return match open.contains(node) {
-            true => Step::Stay,
-            false => Step::Keep,
-        };
+        return if open.contains(node) { Step::Stay } else { Step::Keep };
     }
     let lost = scene.nodes.lost.contains(from) && !state.damped;
     let told = scene.nodes.standby.minus(scene.nodes.quarantined);

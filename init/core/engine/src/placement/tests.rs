@@ -389,10 +389,7 @@ fn what_must_be_together_moves_together() {
     for wished in [0, 1] {
         let mut wish = pair();
         wish.states[wished].prefer = Some((B, true));
-        let cause = |group| match group == wished {
-            true => Cause::Move,
-            false => Cause::Displaced,
-        };
+        let cause = |group| if group == wished { Cause::Move } else { Cause::Displaced };
         wish.check(&[go(B, cause(0)), go(B, cause(1))]);
     }
     let mut back = many(&[Some(B), Some(B)]).pair(1, 0, Affinity::Must);

@@ -262,10 +262,9 @@ fn what_ends_by_itself_unblocks_the_group() {
 fn a_blocked_holder_that_is_cut_off_resets_itself() {
     let mut world = three(blocking);
     block(&mut world, B, BASE, (DB, "db"), 2);
-    world.set_wire(|passage| match passage.from == B || passage.to == B {
-        true => vec![],
-        false => vec![ms(1)],
-    });
+    world.set_wire(
+        |passage| if passage.from == B || passage.to == B { vec![] } else { vec![ms(1)] },
+    );
     world.until("reset", ms(1000), |w| w.machines[B].reset == Some(Fatal::ReleaseOverdue));
     assert_eq!(starts(&world, A, BASE) + starts(&world, C, BASE), 0);
     world.until("taken over", ms(2000), |w| acts(w, A, BASE) || acts(w, C, BASE));
@@ -307,10 +306,9 @@ fn a_blocked_node_gives_its_address_up_when_it_is_cut_off() {
     block(&mut world, A, WEB, (WWW, "www"), 1);
     world.run(ms(2000));
     assert_eq!(world.owners(), [A], "the address stays with it");
-    world.set_wire(|passage| match passage.from == A || passage.to == A {
-        true => vec![],
-        false => vec![ms(1)],
-    });
+    world.set_wire(
+        |passage| if passage.from == A || passage.to == A { vec![] } else { vec![ms(1)] },
+    );
     world.until("taken over", ms(2000), |w| w.serves(B) || w.serves(C));
     assert_eq!(world.machines[A].reset, None, "nothing exclusive is left");
     world.one_owner();

@@ -255,9 +255,8 @@ fn a_short_lease_forgives_a_lost_heartbeat_whatever_the_phases() {
             world.run(ms(1000));
             let since = world.now;
             // Drops one of every four heartbeats on every path.
-            world.set_wire(move |p| match p.from == mute && p.now.as_millis() % 400 < 100 {
-                true => vec![],
-                false => vec![ms(1)],
+            world.set_wire(move |p| {
+                if p.from == mute && p.now.as_millis() % 400 < 100 { vec![] } else { vec![ms(1)] }
             });
             world.run(ms(20_000));
             let changes = world.changes_since(since + ms(1));
@@ -275,10 +274,8 @@ fn extra_heartbeats_outlast_a_calm_only_where_loss_keeps_coming_back() {
         for _ in 0..losses {
             world.run(ms(apart));
             let until = world.now + ms(100);
-            world.set_wire(move |p| match p.from == B && p.now < until {
-                true => vec![],
-                false => vec![ms(1)],
-            });
+            world
+                .set_wire(move |p| if p.from == B && p.now < until { vec![] } else { vec![ms(1)] });
         }
         [(); 2].map(|()| {
             world.run(ms(30_000));

@@ -7,10 +7,9 @@ use crate::world::{A, B, C, World, ms, settled, three};
 
 /// Cuts node2 off from the others.
 fn cut_off(world: &mut World) {
-    world.set_wire(|passage| match passage.from == B || passage.to == B {
-        true => vec![],
-        false => vec![ms(1)],
-    });
+    world.set_wire(
+        |passage| if passage.from == B || passage.to == B { vec![] } else { vec![ms(1)] },
+    );
     world.until("node1 and node3 go on", ms(3000), |w| settled(w, &[A, C]) && w.serves(A));
 }
 

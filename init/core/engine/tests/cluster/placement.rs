@@ -136,10 +136,7 @@ impl World {
             if rule.clones.is_some() || dice.once_in(20) {
                 holders = holders.union(single(dice));
             }
-            let planned = match dice.once_in(2) {
-                true => holders,
-                false => single(dice),
-            };
+            let planned = if dice.once_in(2) { holders } else { single(dice) };
             State {
                 known: members.minus(dice.some(all, 15)),
                 banned: dice.some(members, 6),

@@ -506,9 +506,10 @@ fn an_address_that_changes_its_group_is_never_on_two_nodes() {
         let since = world.now + ms(loss * 10);
         world.set_wire(move |pass: &Passage| {
             let torn = (pass.from, pass.to) == (A, C) || (pass.from, pass.to) == (B, C);
-            match torn && pass.now > since && pass.now < since + ms(350) {
-                true => vec![],
-                false => vec![ms(1)],
+            if torn && pass.now > since && pass.now < since + ms(350) {
+                vec![]
+            } else {
+                vec![ms(1)]
             }
         });
         stage_all(&mut world, 2, |config| {

@@ -589,9 +589,10 @@ impl World {
             Effect::Persist(serial, block) => {
                 let disk = &mut self.machines[n].disk;
                 assert!(disk.stuck.is_empty(), "one write at a time");
-                match disk.hangs {
-                    true => disk.stuck.push((serial, block.to_vec())),
-                    false => self.fly(n, ms(15), Cargo::Write(serial, block.to_vec(), boot)),
+                if disk.hangs {
+                    disk.stuck.push((serial, block.to_vec()));
+                } else {
+                    self.fly(n, ms(15), Cargo::Write(serial, block.to_vec(), boot));
                 }
             }
             Effect::FeedWatchdog => self.machines[n].fed += 1,

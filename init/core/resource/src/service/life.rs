@@ -268,18 +268,20 @@ impl Service {
     pub(crate) fn promote(&mut self, now: Now, reason: u8) {
         let until = after(now, self.config.start_timeout);
         let ready = matches!(self.phase, Phase::Ready { .. });
-        let follows = match self.config.told {
-            true => self.role.promote(ready, until, reason),
-            false => self.role.note(true, ready),
+        let follows = if self.config.told {
+            self.role.promote(ready, until, reason)
+        } else {
+            self.role.note(true, ready)
         };
         self.follow(now, follows);
     }
 
     pub(crate) fn demote(&mut self, now: Now, at_once: bool) {
         let until = after(now, self.config.stop_timeout);
-        let follows = match self.config.told {
-            true => self.role.demote(until, at_once),
-            false => self.role.note(false, true),
+        let follows = if self.config.told {
+            self.role.demote(until, at_once)
+        } else {
+            self.role.note(false, true)
         };
         match (follows, self.phase) {
             (Follows::Kill, Phase::Ready { .. }) => self.fail(now, FailedWhy::Deposed),
@@ -413,11 +415,14 @@ impl Service {
     pub(crate) fn timer(&mut self, now: Now) {
         match &mut self.phase {
             Phase::Backoff { until } if *until <= now => self.spawn(now),
-            Phase::Spawning { until, asked } if *until <= now => match asked {
-                true => self.fail(now, FailedWhy::NotReady),
-                // The caller never polled the spawn, so nothing has happened yet.
-                false => self.spawn(now),
-            },
+            Phase::Spawning { until, asked } if *until <= now => {
+                if *asked {
+                    self.fail(now, FailedWhy::NotReady);
+                } else {
+                    // The caller never polled the spawn, so nothing has happened yet.
+                    self.spawn(now);
+                }
+            }
             Phase::Starting { until, .. } if *until <= now => self.fail(now, FailedWhy::NotReady),
             Phase::Ready { .. } if self.role.deadline().is_some_and(|until| until <= now) => {
                 self.fail(now, FailedWhy::Role);

@@ -181,9 +181,10 @@ impl Prober {
     /// returns the verdict. An unclear failure also requests an examination.
     fn record_result(&mut self, now: Now, since: Now, result: Probed, starting: bool) -> Verdict {
         let backoff = now.saturating_sub(self.began_at) / limits::START_PROBE_DIVISOR;
-        let interval = match starting {
-            true => self.config.interval.min(backoff.max(limits::START_PROBE)),
-            false => self.config.interval,
+        let interval = if starting {
+            self.config.interval.min(backoff.max(limits::START_PROBE))
+        } else {
+            self.config.interval
         };
         let next = since.saturating_add(interval);
         self.next = if next <= now { Next::Due { since: now } } else { Next::At(next) };
@@ -207,9 +208,10 @@ impl Prober {
                     self.refusing_until = now.saturating_add(limits::CALM_AFTER_REFUSAL);
                 }
                 let since = *self.doubt_since.get_or_insert(now);
-                match now >= since.saturating_add(self.config.busy_timeout) {
-                    true => Verdict::Overdue,
-                    false => Verdict::Open,
+                if now >= since.saturating_add(self.config.busy_timeout) {
+                    Verdict::Overdue
+                } else {
+                    Verdict::Open
                 }
             }
             _ if self.bad >= self.config.fall => Verdict::Ill,

@@ -27,7 +27,7 @@ impl Applied {
         } else {
             Reason::FilesLoading
         };
-        let mut all = Vec::from_iter(text.map(|text| reason.of("", text)));
+        let mut all: Vec<_> = text.map(|text| reason.of("", text)).into_iter().collect();
         if self.storage == Storage::Failed {
             let why = &self.storage_error;
             all.push(Reason::FilesFailed.of(

@@ -66,12 +66,12 @@ fn address_conflict(status: &Status, group: &Group, conflict: &AddressConflict) 
     let AddressConflict { address, mac, .. } = conflict;
     let name = &group.name;
     let node = &status.node;
-    let so = match group.holder.as_ref() == Some(node) {
-        true if group.state == GroupState::Started => {
-            format!("clients may reach that host instead of {name}")
-        }
-        true => format!("{name} waits for it on {node}"),
-        false => format!("{node} cannot serve {name}"),
+    let so = if group.holder.as_ref() != Some(node) {
+        format!("{node} cannot serve {name}")
+    } else if group.state == GroupState::Started {
+        format!("clients may reach that host instead of {name}")
+    } else {
+        format!("{name} waits for it on {node}")
     };
     if let Some(server) = &conflict.server {
         return format!(

@@ -51,9 +51,10 @@ pub(super) fn check_node(status: &Status, node: &Node, concerns: &mut Vec<Proble
         (ClusterRole::Active | ClusterRole::Standby | ClusterRole::Unknown, _) => {}
     }
     if node.quarantined {
-        let so = match node.quarantine_waived {
-            true => "runs groups only as long as no other node can,",
-            false => "takes nothing",
+        let so = if node.quarantine_waived {
+            "runs groups only as long as no other node can,"
+        } else {
+            "takes nothing"
         };
         report(
             Reason::Quarantine,
@@ -61,9 +62,10 @@ pub(super) fn check_node(status: &Status, node: &Node, concerns: &mut Vec<Proble
         );
     }
     // Heartbeats carry only the colour, not the reason. The node's report adds that.
-    let why = match name == own && !status.illness.is_empty() {
-        true => format!(": {}", status.illness),
-        false => String::new(),
+    let why = if name == own && !status.illness.is_empty() {
+        format!(": {}", status.illness)
+    } else {
+        String::new()
     };
     match node.health {
         NodeHealth::Green | NodeHealth::Unknown => {}
@@ -127,7 +129,7 @@ pub(super) fn check_node(status: &Status, node: &Node, concerns: &mut Vec<Proble
 pub(super) fn holdup(status: &Status) -> Option<String> {
     let dead = status.nodes.iter().filter(|node| node.role == ClusterRole::Dead);
     let own = &status.node;
-    let dead = Vec::from_iter(dead.map(|node| node.name.as_str())).join(", ");
+    let dead = dead.map(|node| node.name.as_str()).collect::<Vec<_>>().join(", ");
     let by_hand = format!("power {dead} off by hand, then run `kodo takeover-anyway` on {own}");
     let holds_off =
         |witness: &Witness| witness.reachable && witness.word == WitnessWord::HoldingOff;

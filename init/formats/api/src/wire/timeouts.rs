@@ -35,8 +35,5 @@ pub fn extra_time(path: &str, bytes: usize) -> Duration {
         DISKS,
         DISK_COMMAND,
     ];
-    match starts_process.contains(&path) {
-        true => MOST_EXTRA_TIME,
-        false => transfer_time(bytes),
-    }
+    if starts_process.contains(&path) { MOST_EXTRA_TIME } else { transfer_time(bytes) }
 }

@@ -6,7 +6,7 @@ use crate::{ClusterRole, Severity, Status};
 /// what follows a `|` as performance data.
 #[must_use]
 pub fn line(text: &str) -> String {
-    Vec::from_iter(text.replace('|', "/").split_whitespace()).join(" ")
+    text.replace('|', "/").split_whitespace().collect::<Vec<_>>().join(" ")
 }
 
 /// The exit code, and the text with its performance data.

@@ -6,11 +6,11 @@ use proc_macro::{Delimiter, TokenStream, TokenTree};
 /// Implements the trait `Documented` of `kodo-config`, for a struct with named fields and no generics.
 #[proc_macro_derive(Documented)]
 pub fn documented(input: TokenStream) -> TokenStream {
-    let tokens = Vec::from_iter(input);
+    let tokens: Vec<_> = input.into_iter().collect();
     let [head @ .., TokenTree::Ident(name), TokenTree::Group(body)] = &tokens[..] else {
         panic!("only a struct with named fields and no generics can be `Documented`")
     };
-    let body = Vec::from_iter(body.stream());
+    let body: Vec<_> = body.stream().into_iter().collect();
     // A comma inside a type's `<>` makes a part without comments, which is skipped.
     let fields = body.split(|token| is(token, ',')).filter_map(|field| {
         let name = field.split(|token| is(token, ':')).next()?.last()?;
@@ -23,7 +23,7 @@ pub fn documented(input: TokenStream) -> TokenStream {
             const KEYS: &'static [(&'static str, crate::shared::table::DocComment)] = &[{}];
         }}",
         doc_lines(head),
-        String::from_iter(fields)
+        fields.collect::<String>()
     );
     code.parse().expect("valid Rust")
 }
@@ -38,7 +38,7 @@ fn doc_lines(tokens: &[TokenTree]) -> String {
     for token in tokens {
         if let TokenTree::Group(attribute) = token
             && attribute.delimiter() == Delimiter::Bracket
-            && let [name, _, text] = &Vec::from_iter(attribute.stream())[..]
+            && let [name, _, text] = &attribute.stream().into_iter().collect::<Vec<_>>()[..]
             && name.to_string() == "doc"
         {
             lines += &format!("{text},");

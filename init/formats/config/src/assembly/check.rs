@@ -144,7 +144,8 @@ pub(crate) fn cluster(sink: &mut Sink<'_>, mut file: File, load: Loader<'_>) -> 
     };
     cluster.resizing = resizing.and_then(|word| resize::read(sink, &word, &cluster));
     cluster.balancers = balancer::read(sink, file.balancers, &cluster);
-    let ordering = Vec::from_iter(file.proxies.iter().filter_map(|(table, _)| table.place("acme")));
+    let ordering: Vec<_> =
+        file.proxies.iter().filter_map(|(table, _)| table.place("acme")).collect();
     cluster.proxies = proxy::read(sink, file.proxies, &cluster);
     proxy::trust::expand(&mut cluster);
     if let Some((authority, account)) = acme::read(sink, file.acme, &ordering, &cluster, load) {

@@ -117,15 +117,13 @@ fn report(sink: &mut Sink<'_>, cluster: &Cluster, clash: &[Rule], homeless: &[us
     let why =
         format!("with {nodes} healthy, no placement of the groups satisfies {rules}; {other}");
     let heavy = |rule: &Rule| matches!(rule.what, What::Capacity(_) | What::Weight(_));
-    let help = match clash.iter().any(heavy) {
-        true => "add a node, raise a `capacity` or lower a `weight`, or let a group run elsewhere",
-        false if rest.is_empty() => {
-            "remove the rule, or write a numeric score if it is only a preference"
-        }
-        false => {
-            "change one of them; if a \"must\" or \"never\" is only a preference, write a \
+    let help = if clash.iter().any(heavy) {
+        "add a node, raise a `capacity` or lower a `weight`, or let a group run elsewhere"
+    } else if rest.is_empty() {
+        "remove the rule, or write a numeric score if it is only a preference"
+    } else {
+        "change one of them; if a \"must\" or \"never\" is only a preference, write a \
              numeric score"
-        }
     };
     let item =
         sink.error(first.place.clone(), message).label(first.text.as_str()).because(why).help(help);
@@ -159,17 +157,18 @@ fn spare(
         return;
     };
     let node = &cluster.nodes[node.index()].name;
-    let (what, help) = match room {
-        true => (
+    let (what, help) = if room {
+        (
             "node with enough capacity",
             "give the other nodes more `capacity`, or add a node; `priority` decides which \
              groups run while capacity is short",
-        ),
-        false => (
+        )
+    } else {
+        (
             "placement",
             "let it run on another node, or replace a \"must\" or \"never\" by a numeric \
                  score",
-        ),
+        )
     };
     sink.warning(
         &names[group],

@@ -77,7 +77,7 @@ fn mirror(sink: &mut Sink<'_>, cluster: &Cluster, at: usize, place: &Range<usize
 /// Refuses `private` for a service that must be reachable at an address other than loopback.
 fn private(sink: &mut Sink<'_>, cluster: &Cluster, service: &Service, place: &Range<usize>) {
     let nodes = cluster.nodes.iter().flat_map(|node| &node.nics).flat_map(|nic| &nic.addresses);
-    let own = Vec::from_iter(nodes.chain(cluster.vip_addresses()).map(|cidr| cidr.address));
+    let own: Vec<_> = nodes.chain(cluster.vip_addresses()).map(|cidr| cidr.address).collect();
     let mut servers =
         cluster.proxies.iter().flat_map(|proxy| &proxy.routes).flat_map(|route| &route.servers);
     let why = if service.promotable {

@@ -51,7 +51,11 @@ impl Cluster {
             (
                 path.kind,
                 path.index,
-                Vec::from_iter(path.ends.iter().map(|end| end.node).filter(|node| *node < stay)),
+                path.ends
+                    .iter()
+                    .map(|end| end.node)
+                    .filter(|node| *node < stay)
+                    .collect::<Vec<_>>(),
             )
         };
         let requirements = [

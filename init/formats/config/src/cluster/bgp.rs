@@ -113,27 +113,28 @@ impl Cluster {
     /// has, and the newer ones. The second part is `None` if all newer settings have their
     /// defaults.
     pub(super) fn hashed_bgp(&self) -> (impl Serialize, Option<impl Serialize>) {
-        let speakers =
-            Vec::from_iter(self.bgp.iter().map(|Speaker { id, asn, bfd, peers, .. }| {
+        let speakers: Vec<_> = self
+            .bgp
+            .iter()
+            .map(|Speaker { id, asn, bfd, peers, .. }| {
                 (
                     id,
                     asn,
                     bfd,
-                    Vec::from_iter(
-                        peers
-                            .iter()
-                            .map(|peer| (peer.address, peer.local, peer.asn, &peer.password)),
-                    ),
+                    peers
+                        .iter()
+                        .map(|peer| (peer.address, peer.local, peer.asn, &peer.password))
+                        .collect::<Vec<_>>(),
                 )
-            }));
-        let sessions = Vec::from_iter(
-            self.bgp.iter().flat_map(|speaker| &speaker.peers).map(|peer| peer.session),
-        );
-        let announcements = Vec::from_iter(self.vips.iter().map(|vip| &vip.announcement));
+            })
+            .collect();
+        let sessions: Vec<_> =
+            self.bgp.iter().flat_map(|speaker| &speaker.peers).map(|peer| peer.session).collect();
+        let announcements: Vec<_> = self.vips.iter().map(|vip| &vip.announcement).collect();
         let is_used = sessions.iter().any(|session| *session != Session::default())
             || announcements.iter().any(|announcement| **announcement != Announcement::default());
         (
-            (speakers, Vec::from_iter(self.vips.iter().map(|vip| vip.routed))),
+            (speakers, self.vips.iter().map(|vip| vip.routed).collect::<Vec<_>>()),
             is_used.then_some((sessions, announcements)),
         )
     }

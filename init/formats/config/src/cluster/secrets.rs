@@ -54,9 +54,11 @@ impl Cluster {
     /// cluster knows only their hashes.
     #[must_use]
     pub fn secrets(&self) -> Vec<(String, Secret)> {
-        let mut all = Vec::from_iter(
-            self.keys.iter().map(|key| ("the cluster key".to_owned(), hex(&key.0).into())),
-        );
+        let mut all: Vec<_> = self
+            .keys
+            .iter()
+            .map(|key| ("the cluster key".to_owned(), hex(&key.0).into()))
+            .collect();
         all.extend(
             self.witness
                 .iter()

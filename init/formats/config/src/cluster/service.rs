@@ -198,8 +198,11 @@ impl Service {
         let root = self.hashed.as_deref().unwrap_or(self).kind.root().map(|root| {
             let Root { origin, recipe, keep, links, files_at, writable, layout, .. } = root;
             let agent = root.agent.as_ref().map(|agent| (&agent.provider, &agent.kind));
-            let layout =
-                (&layout.whole_packages, Vec::from_iter(layout.places.keys()), &layout.persistent);
+            let layout = (
+                &layout.whole_packages,
+                layout.places.keys().collect::<Vec<_>>(),
+                &layout.persistent,
+            );
             (origin, recipe, keep, links, files_at, writable, agent, layout)
         });
         digest(&(root, self.port, self.files.is_some(), self.request_log))

@@ -245,9 +245,11 @@ mod tests {
 
     /// The manual's pair, or its nodes with the active-active group.
     fn parse(is_shared: bool, old: &str, new: &str) -> Result<Cluster, String> {
-        let blocks = Vec::from_iter(
-            MANUAL.split("```toml\n").skip(1).filter_map(|block| block.split("```").next()),
-        );
+        let blocks: Vec<_> = MANUAL
+            .split("```toml\n")
+            .skip(1)
+            .filter_map(|block| block.split("```").next())
+            .collect();
         let text = if is_shared {
             blocks[0].split("[[service]]").next().unwrap().to_owned() + blocks[1]
         } else {
@@ -282,9 +284,8 @@ mod tests {
         let peer = peer.map(|key| parse(false, "asn = 65000,", &format!("asn = 65000, {key}")));
         let vip = ["communities = [\"no-export\"]", "peers = [\"10.0.1.1\", \"10.0.2.1\"]"];
         let vip = vip.map(|key| parse(false, "routed = true", &format!("routed = true\n{key}")));
-        let hashes = std::collections::BTreeSet::from_iter(
-            peer.into_iter().chain(vip).map(|file| file.unwrap().file_hash()),
-        );
+        let hashes: std::collections::BTreeSet<_> =
+            peer.into_iter().chain(vip).map(|file| file.unwrap().file_hash()).collect();
         assert_eq!(hashes.len(), 7);
     }
 

@@ -191,8 +191,8 @@ pub(crate) fn read(
             filter.drops = true;
             filter.clamp_mss = value(sink, own.value.clamp_mss);
             let allow = allow.into_iter().map(|table| (false, table));
-            let mut tables =
-                Vec::from_iter(allow.chain(deny.into_iter().map(|table| (true, table))));
+            let mut tables: Vec<_> =
+                allow.chain(deny.into_iter().map(|table| (true, table))).collect();
             tables.sort_by_key(|(_, table)| table.span.start);
             for table in tables {
                 let span = table.1.span.clone();
@@ -214,8 +214,8 @@ pub(crate) fn read(
     for table in nat {
         nat::add(sink, table, cluster, &mut filter);
     }
-    let routers =
-        Vec::from_iter((0..cluster.groups.len()).filter(|at| cluster.routes(&cluster.groups[*at])));
+    let routers: Vec<_> =
+        (0..cluster.groups.len()).filter(|at| cluster.routes(&cluster.groups[*at])).collect();
     if filter.allowed().any(|rule| rule.forward) {
         filter.gateway = filter.gateway.or(routers.first().copied());
     }
@@ -271,9 +271,9 @@ impl Filter {
 
     /// The settings that release 0.3.0 lacks, for the file's hash. `None` if none is used.
     pub(crate) fn newer_settings(&self) -> Option<impl Serialize> {
-        let denies = Vec::from_iter(self.rules.iter().map(|rule| rule.denies));
-        let one_to_one = Vec::from_iter(self.nat.iter().map(|nat| nat.is_one_to_one));
-        let clients = Vec::from_iter(self.clients.named());
+        let denies: Vec<_> = self.rules.iter().map(|rule| rule.denies).collect();
+        let one_to_one: Vec<_> = self.nat.iter().map(|nat| nat.is_one_to_one).collect();
+        let clients: Vec<_> = self.clients.named().collect();
         let is_used = denies.contains(&true)
             || one_to_one.contains(&true)
             || !clients.is_empty()

@@ -365,9 +365,10 @@ fn service(
     let reload_signal = words.reload_signal;
     let builtin = builtin.as_ref().map(Spanned::span);
 
-    let kind = match unread {
-        true => None,
-        false => compose::kind(sink, &span, builtin, files.as_ref(), own_files_at, words, recipe),
+    let kind = if unread {
+        None
+    } else {
+        compose::kind(sink, &span, builtin, files.as_ref(), own_files_at, words, recipe)
     };
     let mode = raw.mode.and_then(|text| take(sink, text));
     let everywhere = mode.filter(|mode| *mode.get_ref() == Mode::Everywhere);

@@ -79,7 +79,7 @@ pub(crate) fn read(
         Some(numbers) => {
             _ = all.insert(
                 name.to_owned(),
-                Vec::from_iter(numbers.iter().map(u64::to_string)).join(" "),
+                numbers.iter().map(u64::to_string).collect::<Vec<_>>().join(" "),
             );
         }
         None => {
@@ -109,9 +109,9 @@ impl Cluster {
             .iter()
             .map(|proxy| proxy.port)
             .chain(self.admin.as_ref().map(|admin| admin.port));
-        let ports =
-            BTreeSet::from_iter(services.chain(others).filter(|port| LOCAL_PORTS.contains(port)));
-        let reserved = Vec::from_iter(ports.iter().map(u16::to_string)).join(",");
+        let ports: BTreeSet<_> =
+            services.chain(others).filter(|port| LOCAL_PORTS.contains(port)).collect();
+        let reserved = ports.iter().map(u16::to_string).collect::<Vec<_>>().join(",");
         self.sysctl
             .clone()
             .into_iter()

@@ -219,9 +219,12 @@ fn relations(sink: &mut Sink<'_>, timing: &Timing, at: At<'_>) {
     let Timing { keepalive, warntime, deadtime, initdead, written, .. } = *timing;
     let profile = timing.profile.word();
     // Names a timing with its value, and with its profile if the value is not in the file.
-    let named = |name: &str, value: Duration, written: bool| match written {
-        true => format!("`{name}` {}", Show(value)),
-        false => format!("`{name}` {} (from profile \"{profile}\")", Show(value)),
+    let named = |name: &str, value: Duration, written: bool| {
+        if written {
+            format!("`{name}` {}", Show(value))
+        } else {
+            format!("`{name}` {} (from profile \"{profile}\")", Show(value))
+        }
     };
     let keepalive_text = named("keepalive", keepalive, written.keepalive);
     let deadtime_text = named("deadtime", deadtime, written.deadtime);
@@ -318,12 +321,13 @@ fn lease(sink: &mut Sink<'_>, timing: &Timing, at: At<'_>, deadtime_text: &str) 
                     Show(release)
                 ));
             let largest = floor_ms(largest);
-            item.help(match largest > minimum {
-                true => format!(
+            item.help(if largest > minimum {
+                format!(
                     "write {} or less, or omit it to get the longest lease that fits",
                     Show(largest)
-                ),
-                false => "write a longer deadtime, or a shorter release".to_owned(),
+                )
+            } else {
+                "write a longer deadtime, or a shorter release".to_owned()
             });
         } else if lease <= minimum {
             sink.error(

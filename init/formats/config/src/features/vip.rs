@@ -137,9 +137,12 @@ pub(crate) fn read(
         };
         let addresses: Vec<_> = list.iter().flat_map(each).collect();
         let usable = addresses.iter().all(|address| usable(sink, address));
-        let lan = usable.then(|| match table.routed {
-            true => lan::numbered(sink, table.lan.as_ref()?, nodes),
-            false => lan::find(sink, &name, &list, table.lan.as_ref(), nodes),
+        let lan = usable.then(|| {
+            if table.routed {
+                lan::numbered(sink, table.lan.as_ref()?, nodes)
+            } else {
+                lan::find(sink, &name, &list, table.lan.as_ref(), nodes)
+            }
         });
         let communities = take_all(sink, table.communities);
         too_many(sink, "communities of one VIP", &communities, COMMUNITIES);

@@ -270,7 +270,7 @@ fn durable(
     too_many(
         sink,
         "durable directories",
-        &Vec::from_iter(places.iter().map(Spanned::span)),
+        &places.iter().map(Spanned::span).collect::<Vec<_>>(),
         DURABLE_MAX,
     );
     for place in places.iter().filter(|place| !below(&place.get_ref().0, top)) {
@@ -281,7 +281,7 @@ fn durable(
             .see(mount, "the volume is mounted here")
             .help(help);
     }
-    let paths = BTreeSet::from_iter(places.into_iter().map(|place| place.into_inner().0));
+    let paths: BTreeSet<_> = places.into_iter().map(|place| place.into_inner().0).collect();
     let is_outermost =
         |path: &&String| paths.iter().all(|other| other == *path || !below(path, other));
     paths.iter().filter(is_outermost).cloned().collect()

@@ -166,10 +166,7 @@ impl List {
 
 /// Text for a value that is never shown, such as a key.
 pub(crate) fn secret(what: &str, other: bool) -> String {
-    match other {
-        true => "another one".to_owned(),
-        false => format!("one {what}"),
-    }
+    if other { "another one".to_owned() } else { format!("one {what}") }
 }
 
 pub(crate) fn time(value: Duration) -> String {
@@ -187,10 +184,7 @@ pub(crate) fn or_none<T: ToString>(value: &Option<T>) -> String {
 
 pub(crate) fn each(list: impl IntoIterator<Item = impl ToString>) -> String {
     let list: Vec<String> = list.into_iter().map(|one| one.to_string()).collect();
-    match list.is_empty() {
-        true => "none".to_owned(),
-        false => list.join(", "),
-    }
+    if list.is_empty() { "none".to_owned() } else { list.join(", ") }
 }
 
 /// The places of changes that are not settings, but what an image needs for other changes.

@@ -179,15 +179,16 @@ pub(crate) fn wrong_type(
         return;
     }
     let item = sink.error(span, format!("{what} must be {wanted}"));
-    item.label(match message.starts_with("invalid value") {
-        true => "out of range".to_owned(),
-        false => format!("this is {found}"),
+    item.label(if message.starts_with("invalid value") {
+        "out of range".to_owned()
+    } else {
+        format!("this is {found}")
     });
     match (found, wanted) {
         ("a string", "a list in square brackets")
             if what == "`command`" && unquoted.contains(' ') =>
         {
-            let words = Vec::from_iter(unquoted.split_whitespace());
+            let words: Vec<_> = unquoted.split_whitespace().collect();
             item.help("list the program and each argument").fix(format!("{words:?}"))
         }
         ("a string", "a list in square brackets") => {

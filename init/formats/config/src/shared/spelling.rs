@@ -179,9 +179,10 @@ impl Parse for Route {
 impl Parse for NicId {
     const WHAT: &'static str = "a MAC or PCI address in quotes, such as \"52:54:00:00:01:01\"";
     fn parse(text: &str) -> Result<Self, ParseError> {
-        match text.contains('.') {
-            true => PciAddress::parse(text).map(NicId::Pci),
-            false => Mac::parse(text).map(NicId::Mac),
+        if text.contains('.') {
+            PciAddress::parse(text).map(NicId::Pci)
+        } else {
+            Mac::parse(text).map(NicId::Mac)
         }
     }
 }

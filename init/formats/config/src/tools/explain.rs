@@ -48,10 +48,7 @@ fn settings(page: &mut Page, cluster: &Cluster) {
     let profile = format!("From profile \"{}\".", timing.profile.word());
     page.heading("Settings");
     let mut row = |name, value, what: &str, written, otherwise: &str| {
-        let origin = match written {
-            true => "Set in the file.",
-            false => otherwise,
-        };
+        let origin = if written { "Set in the file." } else { otherwise };
         page.row(name, &Show(value).to_string(), &format!("{what} {origin}"));
     };
     row(

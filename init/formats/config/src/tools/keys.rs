@@ -107,14 +107,14 @@ fn probe(header: &'static str, names: &[&'static str], objection: fn(&str) -> St
             let why = objection(&format!("{name} = {sample}"));
             why.is_empty() || why.starts_with(MISSING)
         };
-        Vec::from_iter(SAMPLES.into_iter().filter(|(_, sample)| accepts(sample)))
+        SAMPLES.into_iter().filter(|(_, sample)| accepts(sample)).collect::<Vec<_>>()
     };
     let line =
         |name: &str| accepted(name).first().map(|(_, sample)| format!("{name} = {sample}\n"));
-    let lines = Vec::from_iter(names.iter().filter_map(|name| Some((name, line(name)?))));
+    let lines: Vec<_> = names.iter().filter_map(|name| Some((name, line(name)?))).collect();
     let key = |name: &&'static str| {
         let others = lines.iter().filter(|(other, _)| *other != name);
-        let without_it = String::from_iter(others.map(|(_, line)| line.as_str()));
+        let without_it: String = others.map(|(_, line)| line.as_str()).collect();
         // No key takes a fraction. The message then quotes the choices after a colon.
         let message = objection(&format!("{name} = 0.5"));
         let quoted = message.split_once(": \"").map_or("", |(_, choices)| choices);

@@ -99,9 +99,10 @@ pub fn load_with(
 ) -> Result<(Cluster, String), String> {
     let name = path.display().to_string();
     let text = text::read(path).map_err(|why| {
-        let help = match path.is_file() {
-            true => "",
-            false => "help: give the path of an existing file, or create one with `kodo init`\n",
+        let help = if path.is_file() {
+            ""
+        } else {
+            "help: give the path of an existing file, or create one with `kodo init`\n"
         };
         format!("error: the cluster file {name} cannot be read: {why}\n{help}")
     })?;

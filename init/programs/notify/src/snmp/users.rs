@@ -28,8 +28,9 @@ fn keys(user: &SnmpUser) -> CryptoResult<MasterKeys> {
         Privacy::Aes128 => PrivProtocol::Aes128,
         Privacy::Aes256 => PrivProtocol::Aes256Blumenthal,
     };
-    match *password == user.password {
-        true => keys.with_privacy_same_password(cipher),
-        false => keys.with_privacy(cipher, password.expose().as_bytes()),
+    if *password == user.password {
+        keys.with_privacy_same_password(cipher)
+    } else {
+        keys.with_privacy(cipher, password.expose().as_bytes())
     }
 }

@@ -71,7 +71,9 @@ impl Connection {
                 socket.take_error()?.map_or(Ok(()), Err)
             }),
             Link::Stream(stream) => stream.send(
-                String::from_iter(messages.map(|message| format!("{} {message}", message.len())))
+                messages
+                    .map(|message| format!("{} {message}", message.len()))
+                    .collect::<String>()
                     .as_bytes(),
             ),
         }

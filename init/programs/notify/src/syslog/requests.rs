@@ -75,9 +75,10 @@ impl Sender {
     fn run(mut self, queue: &mpsc::Receiver<Batch>) {
         loop {
             let first = queue.recv_timeout(limits::RECONNECT);
-            let batches = Vec::from_iter(
-                first.into_iter().chain(queue.try_iter().take(limits::UNCONFIRMED_BATCHES)),
-            );
+            let batches: Vec<_> = first
+                .into_iter()
+                .chain(queue.try_iter().take(limits::UNCONFIRMED_BATCHES))
+                .collect();
             while !batches.is_empty() && self.send(&batches).is_err() {
                 self.connection.close();
                 self.report_losses();
@@ -103,7 +104,7 @@ impl Sender {
                 text,
             };
             self.connection
-                .send(&Vec::from_iter(text.lines().zip(&mut numbers).map(record)), None)?;
+                .send(&text.lines().zip(&mut numbers).map(record).collect::<Vec<_>>(), None)?;
         }
         self.connection.confirm()?;
         self.seq = numbers.start;

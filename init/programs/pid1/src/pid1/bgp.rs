@@ -57,9 +57,10 @@ impl Pid1 {
                 (false, None) => (
                     Level::Info,
                     EventKind::PeeringUp,
-                    match new.bfd_off {
-                        true => format!("BGP with {} is up", new.peer),
-                        false => format!("BGP and BFD with {} are up", new.peer),
+                    if new.bfd_off {
+                        format!("BGP with {} is up", new.peer)
+                    } else {
+                        format!("BGP and BFD with {} are up", new.peer)
                     },
                 ),
                 _ => continue,

@@ -270,7 +270,7 @@ impl Pid1 {
 
     fn send_held(&mut self, selected: impl Fn(ServiceId) -> bool) {
         let files = &mut self.reload.files;
-        for (id, start) in Vec::from_iter(files.held.extract_if(.., |(id, _)| selected(*id))) {
+        for (id, start) in files.held.extract_if(.., |(id, _)| selected(*id)).collect::<Vec<_>>() {
             self.reload.files.service(id).reloader.handle_start(clock::boottime());
             self.switch_version(id);
             // If the svc helper takes no requests, the start fails by its deadline.

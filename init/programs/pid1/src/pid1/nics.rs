@@ -126,7 +126,7 @@ impl Pid1 {
                 format!("this machine has no such NIC for the port {port}"),
             )
         };
-        for (subject, cause) in Vec::from_iter(missing.map(describe)) {
+        for (subject, cause) in missing.map(describe).collect::<Vec<_>>() {
             self.set_fault(Reason::Setup, &subject, Some(&cause));
         }
     }

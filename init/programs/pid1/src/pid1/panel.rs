@@ -42,6 +42,6 @@ mod tests {
         let is_drawn = |second: &u64| {
             panel.claim_redraw(Duration::from_secs(*second), (Nodes::default(), *second >= 150))
         };
-        assert_eq!(Vec::from_iter((103..200).filter(is_drawn)), [103, 104, 134, 150, 180]);
+        assert_eq!((103..200).filter(is_drawn).collect::<Vec<_>>(), [103, 104, 134, 150, 180]);
     }
 }

@@ -178,9 +178,10 @@ impl Reload {
 impl Pid1 {
     /// Has the update on the state partition read, as soon as no reader runs.
     pub(super) fn read_stored_update(&mut self, slots: Slots, sealed: OwnedFd) {
-        match self.processes.runs(Process::Reader) || self.reload.is_busy() {
-            true => self.reload.stored = Some((slots, sealed)),
-            false => self.read_update(UpdateOrigin::Disk(slots), Some(sealed)),
+        if self.processes.runs(Process::Reader) || self.reload.is_busy() {
+            self.reload.stored = Some((slots, sealed));
+        } else {
+            self.read_update(UpdateOrigin::Disk(slots), Some(sealed));
         }
     }
 
@@ -448,7 +449,7 @@ impl Pid1 {
         let has_new_fences = *fences != staged.duties.fences;
         let changed =
             |process: &Process| settings.get(process) != staged.duties.settings.get(process);
-        for process in Vec::from_iter(Process::ALL.into_iter().filter(changed)) {
+        for process in Process::ALL.into_iter().filter(changed).collect::<Vec<_>>() {
             match process {
                 Process::Proxy => self.set_up_proxies(),
                 Process::Filter => self.filter.is_behind = true,

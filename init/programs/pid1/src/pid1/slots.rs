@@ -180,9 +180,10 @@ impl Pid1 {
     }
 
     fn reboot(&mut self, token: Token, operator: &str, check: bool) {
-        let begun = match check {
-            true => self.node.hindrance().map_or(Ok(()), Err),
-            false => self.node.reboot_guarded(clock::boottime(), operator),
+        let begun = if check {
+            self.node.hindrance().map_or(Ok(()), Err)
+        } else {
+            self.node.reboot_guarded(clock::boottime(), operator)
         };
         self.publish_slots();
         self.answer_done(token, begun.map_err(|why| self.node.explain(why).to_string()));

@@ -392,11 +392,11 @@ fn process_that_dies_again_and_again_stays_missing() {
         bench.pid1.publish_faults();
         let all = std::iter::from_fn(|| next(&admin)).filter_map(|(message, _)| match message {
             relay::FromNode::Faults(faults) => {
-                Some(Vec::from_iter(faults.into_iter().map(|fault| fault.subject)))
+                Some(faults.into_iter().map(|fault| fault.subject).collect::<Vec<_>>())
             }
             _ => None,
         });
-        Vec::from_iter(all)
+        all.collect::<Vec<_>>()
     };
     for _ in 0..7 {
         bench.pid1.handle_exit(Process::Probe, "exit status 1");

@@ -159,9 +159,12 @@ impl Pid1 {
         }
         let candidate = self.trial.candidate.as_ref();
         let versions = candidate.map(|candidate| candidate.versions.clone()).unwrap_or_default();
-        let services = Vec::from_iter(versions.iter().filter_map(|version| {
-            Some((version.id, version.config.as_ref()?, self.restarts_for(version)))
-        }));
+        let services: Vec<_> = versions
+            .iter()
+            .filter_map(|version| {
+                Some((version.id, version.config.as_ref()?, self.restarts_for(version)))
+            })
+            .collect();
         self.try_versions(&versions);
         self.tell_trial(News::Versions(token, &services));
     }

@@ -82,7 +82,7 @@ impl Pid1 {
         if !self.versions.is_unsettled {
             return;
         }
-        for id in Vec::from_iter(self.versions.active.keys().copied().map(ServiceId)) {
+        for id in self.versions.active.keys().copied().map(ServiceId).collect::<Vec<_>>() {
             let Some(restarts) = self.due_version(id).map(|due| self.restarts_for(due)) else {
                 continue;
             };

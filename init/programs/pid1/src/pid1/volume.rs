@@ -78,10 +78,12 @@ impl Pid1 {
                 && voted != Some(&status.nodes[mirror.node.index()].name);
             let Some((crossover, lan)) = &mirror.fallback else { continue };
             let up = || paths.iter().filter(|path| path.state == PathState::Up);
-            let (detour, way) = match up().any(|path| path.name == crossover.as_str()) {
-                true => (None, "the crossover again"),
-                false if up().any(|path| path.name.starts_with("lan")) => (Some(*lan), "the LAN"),
-                false => continue,
+            let (detour, way) = if up().any(|path| path.name == crossover.as_str()) {
+                (None, "the crossover again")
+            } else if up().any(|path| path.name.starts_with("lan")) {
+                (Some(*lan), "the LAN")
+            } else {
+                continue;
             };
             let route = ToNet::Detour(mirror.peer.ip(), detour);
             if volumes.detours[at] != detour && self.processes.send(Process::Net, &route).is_ok() {

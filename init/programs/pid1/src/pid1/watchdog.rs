@@ -117,15 +117,15 @@ impl Pid1 {
     pub(super) fn watch_watchdog(&mut self, now: Duration) {
         let Some(watchdog) = &mut self.watchdog else { return };
         let FoundWatchdog { ref name, granted, .. } = watchdog.found;
-        let (class, news) = match watchdog.is_armed {
-            true if watchdog.feedings.have_failed(now, granted) => (
+        let (class, news) = if watchdog.is_armed && watchdog.feedings.have_failed(now, granted) {
+            (
                 Reason::NoWatchdog.raised(),
                 "cannot be fed, so it may not be armed: see `kodo log --kernel`",
-            ),
-            false if watchdog.feedings.have_recovered(now) => {
-                (Reason::NoWatchdog.cleared(), "is armed again")
-            }
-            _ => return,
+            )
+        } else if !watchdog.is_armed && watchdog.feedings.have_recovered(now) {
+            (Reason::NoWatchdog.cleared(), "is armed again")
+        } else {
+            return;
         };
         watchdog.is_armed = !watchdog.is_armed;
         let name = name.clone();

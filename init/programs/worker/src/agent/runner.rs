@@ -187,10 +187,7 @@ impl Runner {
         let late = |running: &Running| {
             running.cut == Cut::Not && running.until.is_some_and(|until| until <= now)
         };
-        match self.running.as_ref().is_some_and(late) {
-            true => self.cut(Cut::Late),
-            false => Ok(()),
-        }
+        if self.running.as_ref().is_some_and(late) { self.cut(Cut::Late) } else { Ok(()) }
     }
 
     /// Kills the running action. Its end is handled as usual.
@@ -221,9 +218,10 @@ impl Runner {
             }
         }
         let monitor = |running: &Running| running.action == Action::Monitor;
-        match self.turn.is_some() && self.running.as_ref().is_some_and(monitor) {
-            true => self.cut(Cut::GaveWay),
-            false => Ok(()),
+        if self.turn.is_some() && self.running.as_ref().is_some_and(monitor) {
+            self.cut(Cut::GaveWay)
+        } else {
+            Ok(())
         }
     }
 

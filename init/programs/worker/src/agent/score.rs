@@ -43,9 +43,10 @@ pub(crate) fn run(program: &str, arguments: &[String]) -> Outcome {
         },
         Wish::Query { quiet } => {
             let score = kept(&file).ok_or("no promotion score is set")?;
-            match quiet {
-                true => println!("{score}"),
-                false => println!("scope=status  name=promotion-score value={score}"),
+            if quiet {
+                println!("{score}");
+            } else {
+                println!("scope=status  name=promotion-score value={score}");
             }
         }
     }

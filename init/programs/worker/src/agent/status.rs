@@ -43,10 +43,7 @@ pub(super) fn judge(provider: &Provider, ended: Ended, said: &str) -> Verdict {
         }
     };
     let said = said.trim();
-    let why = match said.is_empty() {
-        true => why,
-        false => format!("{why}: {}", said.replace('\n', " / ")),
-    };
+    let why = if said.is_empty() { why } else { format!("{why}: {}", said.replace('\n', " / ")) };
     Verdict { code, why }
 }
 

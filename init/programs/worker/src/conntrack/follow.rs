@@ -28,11 +28,13 @@ const TCP_MARGIN: Duration = Duration::from_secs(3 * 3600);
 /// Returns the timeout in seconds for the copy of an entry: that of the original, plus a margin. A
 /// long timeout does no harm, because the active node reports the end of each connection.
 fn lifetime(entry: &Entry, timers: Timers) -> u32 {
-    let (own, margin) = match entry.is_open_tcp() {
+    let (own, margin) = if !entry.is_open_tcp() {
+        (entry.timeout, 2 * timers.refresh)
+    } else if entry.is_established() && entry.timeout <= BUSY {
         // Once its data is acknowledged, the original gets the long timeout without any event.
-        true if entry.is_established() && entry.timeout <= BUSY => (IDLE, TCP_MARGIN),
-        true => (entry.timeout, TCP_MARGIN),
-        false => (entry.timeout, 2 * timers.refresh),
+        (IDLE, TCP_MARGIN)
+    } else {
+        (entry.timeout, TCP_MARGIN)
     };
     own.saturating_add(margin.as_secs().try_into().unwrap_or(u32::MAX))
 }
@@ -86,8 +88,8 @@ fn follow(shared: &Shared, peer: &String, address: IpAddr) -> Result<()> {
             }
             Message::Check(batch) => {
                 let entries = adapted(batch, copy, shared.timers).into_iter();
-                let entries =
-                    Vec::from_iter(entries.filter_map(|(tuple, entry)| Some((tuple, entry?))));
+                let entries: Vec<_> =
+                    entries.filter_map(|(tuple, entry)| Some((tuple, entry?))).collect();
                 // A few missing entries are normal: a connection may end while it is listed.
                 is_sound &=
                     table.renew(&entries).is_ok_and(|missing| missing <= 1 + entries.len() / 50);

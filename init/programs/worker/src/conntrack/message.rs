@@ -28,7 +28,7 @@ pub(super) struct Batch(Vec<Change>, Appended<Vec<Option<[u8; 2]>>>);
 
 impl FromIterator<Change> for Batch {
     fn from_iter<T: IntoIterator<Item = (Tuple, Option<Entry>)>>(changes: T) -> Batch {
-        let changes = Vec::from_iter(changes);
+        let changes: Vec<_> = changes.into_iter().collect();
         // `Entry` does not serialize its scales, so they are appended as a list of their own.
         let scales =
             changes.iter().map(|(_, entry)| entry.and_then(|entry| entry.scales)).collect();

@@ -203,7 +203,7 @@ fn flows_of_udp_ping_esp_and_gre_outlast_their_timeouts_and_a_failover() {
             [ipproto::ICMP, ipproto::ESP, ipproto::GRE]
                 .map(|protocol| UdpSocket::from(raw(protocol).unwrap()))
         });
-        Vec::from_iter(sockets.into_iter().chain(host.enter(|| UdpSocket::bind("0.0.0.0:500"))))
+        sockets.into_iter().chain(host.enter(|| UdpSocket::bind("0.0.0.0:500"))).collect::<Vec<_>>()
     });
     // Without an entry, nothing leads from the VIP to the client.
     let answer_all = || {
@@ -236,7 +236,7 @@ fn flows_of_udp_ping_esp_and_gre_outlast_their_timeouts_and_a_failover() {
 fn check_reports_and_repairs_lost_entries_but_not_those_that_come_and_go() {
     let Some(site) = Site::new() else { return };
     site.gateways[1].enter(|| Table::open(PATIENCE)?.add_spacers(100, DAY)).unwrap();
-    let open = Vec::from_iter((0..300).map(|_| site.connect()));
+    let open: Vec<_> = (0..300).map(|_| site.connect()).collect();
     let [_active, mut standby] = site.replicate(Timers { check: SECOND / 10, ..LARGE });
     let is_over = Arc::new(AtomicBool::new(false));
     std::thread::scope(|scope| {
@@ -251,7 +251,7 @@ fn check_reports_and_repairs_lost_entries_but_not_those_that_come_and_go() {
         }
         assert!(!is_over.swap(true, Relaxed), "a false alarm");
     });
-    let lost = Vec::from_iter(site.entries(1).into_iter().map(|(tuple, _)| (tuple, None)));
+    let lost: Vec<_> = site.entries(1).into_iter().map(|(tuple, _)| (tuple, None)).collect();
     site.gateways[1].enter(|| Table::open(PATIENCE)?.apply(&lost)).unwrap();
     await_table(&mut standby, false);
     await_table(&mut standby, true);

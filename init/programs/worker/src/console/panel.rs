@@ -118,10 +118,7 @@ fn summary(status: &Status, machine: &Machine, problems: &[Problem]) -> Vec<Stri
         Some(witness) if witness.reachable => "   witness reachable".to_owned(),
         Some(_) => format!("   witness {RED}not reachable{RESET}"),
     };
-    let gate = match status.gate {
-        true => String::new(),
-        false => format!("   gate {RED}none{RESET}"),
-    };
+    let gate = if status.gate { String::new() } else { format!("   gate {RED}none{RESET}") };
     lines.push(format!("watchdog {watchdog}{gate}   public network {lan}{witness}"));
     if status.maintenance {
         lines.push(format!("{YELLOW}maintenance: nothing is started, stopped or moved{RESET}"));
@@ -185,9 +182,10 @@ fn place(status: &Status, group: &GroupStatus) -> String {
     let runs_on = group.runs_on.iter();
     let names = runs_on.filter_map(|at| status.nodes.get(at.index()));
     let names: Vec<&str> = names.map(|node| node.name.as_str()).collect();
-    match names.is_empty() {
-        true => format!("nobody, 0 of {clones}"),
-        false => format!("{}, {} of {clones}", names.join(" "), names.len()),
+    if names.is_empty() {
+        format!("nobody, 0 of {clones}")
+    } else {
+        format!("{}, {} of {clones}", names.join(" "), names.len())
     }
 }
 

@@ -175,7 +175,7 @@ impl<W: Write> File<'_, W> {
 /// is reached.
 fn capture(socket: OwnedFd, task: &CaptureTask, stream: Stream) -> Result<()> {
     let CaptureTask { request, links, api_port, boot_range } = task;
-    let links = Vec::from_iter(links.iter().map(|(_, index)| *index));
+    let links: Vec<_> = links.iter().map(|(_, index)| *index).collect();
     let wanted = Wanted {
         links: &links,
         without_port: *api_port,

@@ -28,7 +28,7 @@ fn parse_address(text: &str) -> Option<SocketAddr> {
 
 /// Reads a line. `listening` collects the ports of listeners, which the kernel lists first.
 pub(super) fn parse(line: &str, protocol: u8, listening: &mut BTreeSet<u16>) -> Option<Connection> {
-    let words = Vec::from_iter(line.split_ascii_whitespace());
+    let words: Vec<_> = line.split_ascii_whitespace().collect();
     let [_, local, peer, state, _, _, _, user, _, inode, ..] = words[..] else { return None };
     let local = parse_address(local)?;
     let peer = parse_address(peer)?;

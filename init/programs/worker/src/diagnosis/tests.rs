@@ -213,7 +213,7 @@ fn flows_are_selected_by_either_end_and_only_those_are_deleted() {
         (deleted.server, &*deleted.state, deleted.replicated),
         ("10.1.0.2:9".parse().ok(), "unanswered", true)
     );
-    assert_eq!(Vec::from_iter(list(&all).iter().map(|flow| flow.destination.port())), [8]);
+    assert_eq!(list(&all).iter().map(|flow| flow.destination.port()).collect::<Vec<_>>(), [8]);
 }
 
 #[test]
@@ -229,10 +229,10 @@ fn sockets_are_listed_from_their_clients() {
         ..ConnectionsTask::default()
     };
     let all = items::<Connection>(start(&node, connections::run, &task));
-    let all = Vec::from_iter(
-        all.iter()
-            .map(|socket| format!("{} {} {}", socket.source, socket.destination, socket.state)),
-    );
+    let all: Vec<_> = all
+        .iter()
+        .map(|socket| format!("{} {} {}", socket.source, socket.destination, socket.state))
+        .collect();
     let open = format!("{} [::1]:80 established", client.local_addr().unwrap());
     assert_eq!(
         all,

@@ -368,12 +368,11 @@ impl Helper {
             let plan = Arc::clone(&active.plan);
             if matches!(self.applied.install, Install::Working | Install::Missing) {
                 let is_complete = self.store.missing(&active.wanted).next().is_none();
-                match is_complete {
-                    true => self.commit(&plan),
-                    false => {
-                        self.applied.install = Install::Missing;
-                        self.written = false;
-                    }
+                if is_complete {
+                    self.commit(&plan);
+                } else {
+                    self.applied.install = Install::Missing;
+                    self.written = false;
                 }
             }
             self.keep(&plan);

@@ -170,16 +170,18 @@ impl Helper {
     /// This privileged process does not parse them.
     fn report_drops(&mut self) {
         let logged = self.drops.iter().flat_map(|group| group.take(DROPS));
-        let dropped = Vec::from_iter(logged.filter_map(|nflog::Logged { prefix, link, head }| {
-            let rule = &self.rules[self.counters.iter().position(|name| *name == prefix)?];
-            Some(DroppedPacket {
-                chain: rule.chain.clone(),
-                line: rule.line,
-                reason: rule.reason.clone(),
-                link,
-                head,
+        let dropped: Vec<_> = logged
+            .filter_map(|nflog::Logged { prefix, link, head }| {
+                let rule = &self.rules[self.counters.iter().position(|name| *name == prefix)?];
+                Some(DroppedPacket {
+                    chain: rule.chain.clone(),
+                    line: rule.line,
+                    reason: rule.reason.clone(),
+                    link,
+                    head,
+                })
             })
-        }));
+            .collect();
         if let Some((admin, _)) = self.admin.as_mut().filter(|_| !dropped.is_empty()) {
             admin.offer(&FromNode::Dropped(dropped), None);
         }

@@ -103,9 +103,10 @@ impl Index {
 
     /// The modules for a device, the first time that it is asked for.
     pub(crate) fn modules_for_new(&mut self, alias: &str) -> Vec<String> {
-        match !alias.is_empty() && self.seen.insert(alias.to_owned()) {
-            true => self.modules_for(alias).map(str::to_owned).collect(),
-            false => Vec::new(),
+        if !alias.is_empty() && self.seen.insert(alias.to_owned()) {
+            self.modules_for(alias).map(str::to_owned).collect()
+        } else {
+            Vec::new()
         }
     }
 

@@ -48,7 +48,11 @@ pub(crate) fn run(pid1: Link) -> Result<()> {
         let now = kodo_sys::clock::boottime();
         if due.is_some_and(|due| now >= due) {
             due = Some(now + STEER);
-            Vec::from_iter(helper.nics.keys().copied())
+            helper
+                .nics
+                .keys()
+                .copied()
+                .collect::<Vec<_>>()
                 .into_iter()
                 .try_for_each(|nic| helper.steer(nic))?;
         } else if helper.pid1.is_readable_within(due.map(|due| due.saturating_sub(now)))? {
@@ -91,7 +95,8 @@ impl Helper {
             ToNet::Disconnect(addresses) => connections::reset(addresses),
             ToNet::Defer(deferred) => {
                 let public = ports.values().filter(|(_, setup, _)| setup.public);
-                let result = gates.defer(&deferred, &Vec::from_iter(public.map(|(nic, ..)| *nic)));
+                let result =
+                    gates.defer(&deferred, &public.map(|(nic, ..)| *nic).collect::<Vec<_>>());
                 if let Err(error) = result {
                     let text = format!("clients are refused during the restart: {error}");
                     pid1.send(&FromNet::Warning(text))?;

@@ -311,9 +311,8 @@ impl Helper {
                 .map_or(unknown, Clone::clone);
             AcmeCertificate { pending: latest.pending.or(pending.map(str::to_owned)), ..latest }
         };
-        let report = Vec::from_iter(
-            self.instances.iter().flat_map(|instance| &instance.ordering).map(entry),
-        );
+        let report: Vec<_> =
+            self.instances.iter().flat_map(|instance| &instance.ordering).map(entry).collect();
         if report != *known && admin.offer(&FromNode::Certificates(report.clone()), None) {
             known.clone_from(&report);
         }

@@ -111,8 +111,8 @@ impl Deploys {
             record.deployed = Some((time.max(earliest), by.clone()));
             let roots = image.versions.root(service).into_iter();
             let files = image.deploys.listings.get(service).map(|listing| listing.digest);
-            let parts =
-                Vec::from_iter(roots.flat_map(|root| [root.digest(), root.origin()]).chain(files));
+            let parts: Vec<_> =
+                roots.flat_map(|root| [root.digest(), root.origin()]).chain(files).collect();
             record.older_images.retain(|digest| !parts.contains(digest));
             record.older_images.extend(parts);
             record.older_images.drain(..record.older_images.len().saturating_sub(OLDER));

@@ -95,7 +95,7 @@ fn internal(cluster: &Cluster) -> Vec<Port> {
 
 /// The binds and connections that are reserved for this service.
 fn own(cluster: &Cluster, service: &Service) -> Vec<Use> {
-    let mut uses = Vec::from_iter(ports(service).map(|port| Use::Bind(port, None)));
+    let mut uses: Vec<_> = ports(service).map(|port| Use::Bind(port, None)).collect();
     if service.proxies_of.is_some() {
         // HAProxy's command sockets, and its exchange of sessions.
         let commands = Tcp(service.port);
@@ -135,7 +135,8 @@ pub(super) fn grant(cluster: &Cluster, service: &Service) -> Grant {
     for group in cluster.groups.iter().filter(|group| has(group, service)) {
         let (siblings, strangers): (Vec<_>, Vec<_>) =
             cluster.services.iter().partition(|other| has(group, other));
-        let taken = Vec::from_iter(siblings.into_iter().flat_map(|sibling| own(cluster, sibling)));
+        let taken: Vec<_> =
+            siblings.into_iter().flat_map(|sibling| own(cluster, sibling)).collect();
         let is_free = |port: &&u16| {
             !taken.iter().any(|used| matches!(used, Use::Bind(Tcp(own), _) if own == *port))
         };

@@ -38,9 +38,10 @@ fn instance(cluster: &Cluster, service: &Service) -> Instance {
             let name = format!("{}.{number}", proxy.name);
             let failover = proxy.failover(route);
             for server in &route.servers {
-                match server.emergency {
-                    true => instance.emergency.insert((name.clone(), server.address.into())),
-                    false => instance.servers.insert(server.address.into()),
+                if server.emergency {
+                    instance.emergency.insert((name.clone(), server.address.into()))
+                } else {
+                    instance.servers.insert(server.address.into())
                 };
             }
             let mut regular = route.servers.iter().filter(|server| !server.emergency).peekable();
@@ -62,9 +63,12 @@ fn instance(cluster: &Cluster, service: &Service) -> Instance {
 /// voter, or if the cluster has no proxies.
 pub(crate) fn helper(cluster: &Cluster, node: &Node) -> Option<Vec<Instance>> {
     let instance = |service: &Service| instance(cluster, service);
-    let all = Vec::from_iter(
-        cluster.services.iter().filter(|service| service.proxies_of.is_some()).map(instance),
-    );
+    let all: Vec<_> = cluster
+        .services
+        .iter()
+        .filter(|service| service.proxies_of.is_some())
+        .map(instance)
+        .collect();
     (!node.voter && !all.is_empty()).then_some(all)
 }
 

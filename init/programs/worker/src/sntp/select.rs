@@ -131,20 +131,20 @@ impl Selector {
         let rounds = 1 + pending
             .filter(|(earlier, _)| agree(*earlier, offset))
             .map_or(0, |(_, rounds)| rounds);
-        match self.was_synchronized {
-            false if uptime < BOOTING => Ok(Correction::Step(offset)),
-            false if agree(offset, 0) => Ok(Correction::Slew(offset)),
-            true if offset.abs() <= SLEW => Ok(Correction::Slew(offset)),
-            true if servers == 1 && offset.abs() > PANIC => Err(format!(
+        let is_small = if self.was_synchronized { offset.abs() <= SLEW } else { agree(offset, 0) };
+        if !self.was_synchronized && uptime < BOOTING {
+            Ok(Correction::Step(offset))
+        } else if is_small {
+            Ok(Correction::Slew(offset))
+        } else if self.was_synchronized && servers == 1 && offset.abs() > PANIC {
+            Err(format!(
                 "the only NTP server has jumped by {seconds:+} s; if it is right, add a second one to `ntp`, or reboot"
-            )),
-            _ if rounds == ROUNDS => Ok(Correction::Step(offset)),
-            _ => {
-                self.pending = Some((offset, rounds));
-                Err(format!(
-                    "NTP differs by {seconds:+} s; the clock is set if {ROUNDS} polls agree"
-                ))
-            }
+            ))
+        } else if rounds == ROUNDS {
+            Ok(Correction::Step(offset))
+        } else {
+            self.pending = Some((offset, rounds));
+            Err(format!("NTP differs by {seconds:+} s; the clock is set if {ROUNDS} polls agree"))
         }
     }
 }
@@ -199,7 +199,7 @@ mod tests {
     fn round(selector: &mut Selector, uptime: Duration, answers: &[Answer]) -> Report {
         selector.judge(
             uptime,
-            &Vec::from_iter(["a", "b", "c"].into_iter().zip(answers.iter().copied())),
+            &["a", "b", "c"].into_iter().zip(answers.iter().copied()).collect::<Vec<_>>(),
         )
     }
 

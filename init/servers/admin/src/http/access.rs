@@ -92,7 +92,7 @@ async fn admit_member(app: &App, parts: &Parts, tokens: &[Token]) -> Result<(), 
         sha256: Sha256::digest(secret.expose()).into(),
         role: TokenRole::Operator,
     });
-    identify(app, parts, &Vec::from_iter(fixed.chain(tokens.iter().cloned()))).await.map(drop)
+    identify(app, parts, &fixed.chain(tokens.iter().cloned()).collect::<Vec<_>>()).await.map(drop)
 }
 
 /// The token of a request, if it is one of these and its role allows the method.

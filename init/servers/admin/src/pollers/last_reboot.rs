@@ -65,21 +65,22 @@ fn find(events: &[Event], node: &str, boot: &str) -> Finding {
     };
     let concerns_node =
         |event: &&Event| event.peer == node || (event.node == node && event.peer.is_empty());
-    let begins_boot = |event: &Event| match event.node == node {
-        true => event.seq == 0,
-        false => event.kind == EventKind::NodeUp,
+    let begins_boot = |event: &Event| {
+        if event.node == node { event.seq == 0 } else { event.kind == EventKind::NodeUp }
     };
     let before = events[..start].iter().rev().filter(concerns_node);
     let has_run = before.clone().any(|event| {
         event.node == node || matches!(event.kind, EventKind::NodeUp | EventKind::NodeDead)
     });
     let ending = before.take_while(|event| !begins_boot(event));
-    let mut evidence = Vec::from_iter(ending.filter(|event| {
-        matches!(
-            event.kind,
-            EventKind::NodeLeft | EventKind::ResetAnnounced | EventKind::NodeFenced
-        )
-    }));
+    let mut evidence: Vec<_> = ending
+        .filter(|event| {
+            matches!(
+                event.kind,
+                EventKind::NodeLeft | EventKind::ResetAnnounced | EventKind::NodeFenced
+            )
+        })
+        .collect();
     evidence.reverse();
     evidence.extend(
         events[start..]
@@ -106,10 +107,12 @@ fn find(events: &[Event], node: &str, boot: &str) -> Finding {
         };
         causes.extend((!causes.contains(&cause)).then_some(cause));
     }
-    match causes.is_empty() {
-        false => Finding::Unplanned(Some(causes.join("; "))),
-        true if has_run => Finding::Unplanned(None),
-        true => Finding::Nothing,
+    if !causes.is_empty() {
+        Finding::Unplanned(Some(causes.join("; ")))
+    } else if has_run {
+        Finding::Unplanned(None)
+    } else {
+        Finding::Nothing
     }
 }
 
@@ -160,7 +163,7 @@ mod tests {
             ),
         ] {
             assert_eq!(
-                find(&Vec::from_iter(events.iter().map(event)), "a", "a2"),
+                find(&events.iter().map(event).collect::<Vec<_>>(), "a", "a2"),
                 expected,
                 "{events:?}"
             );

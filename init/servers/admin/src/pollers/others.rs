@@ -64,8 +64,8 @@ impl Heard {
                     .flatten()
                     .filter(has_other_root)
                     .map(|(name, _)| name.clone());
-                let names =
-                    BTreeSet::from_iter(other.map(|(name, _)| name.clone()).chain(deployed));
+                let names: BTreeSet<_> =
+                    other.map(|(name, _)| name.clone()).chain(deployed).collect();
                 node.other_files = names.into_iter().collect();
             }
         }
@@ -127,10 +127,7 @@ pub(crate) async fn listen(app: Arc<App>) {
                 None => heard.all().remove(name),
             };
         }
-        let pause = match heard.all().is_empty() {
-            true => limits::FIRST_LOOK,
-            false => limits::LOOK,
-        };
+        let pause = if heard.all().is_empty() { limits::FIRST_LOOK } else { limits::LOOK };
         sleep(pause).await;
     }
 }

@@ -65,7 +65,7 @@ async fn capture(
     }
     let mut links = net::blocking(net::ports).await?;
     let names = |links: &[(String, u32)]| {
-        Vec::from_iter(links.iter().map(|(name, _)| name.clone())).join(", ")
+        links.iter().map(|(name, _)| name.clone()).collect::<Vec<_>>().join(", ")
     };
     if let Some(unknown) =
         request.ports.iter().find(|port| links.iter().all(|(name, _)| name != *port))
@@ -171,7 +171,10 @@ async fn delete(reader: Reader, Posted(selection): Posted<Selection>) -> Result<
         [selection.protocol, selection.address, selection.port.map(|port| format!("port {port}"))];
     log_command(
         &reader,
-        format!("delete the flows of {}", Vec::from_iter(words.into_iter().flatten()).join(" ")),
+        format!(
+            "delete the flows of {}",
+            words.into_iter().flatten().collect::<Vec<_>>().join(" ")
+        ),
     )
     .await;
     reader

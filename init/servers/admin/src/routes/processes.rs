@@ -29,7 +29,7 @@ fn read(directory: &Path, now_ms: u64) -> Option<Process> {
     let pages = text("statm")?;
     let cgroup = text("cgroup")?;
     let (name, rest) = stat.split_once('(')?.1.rsplit_once(") ")?;
-    let fields = Vec::from_iter(rest.split(' '));
+    let fields: Vec<_> = rest.split(' ').collect();
     let field = |number: usize| fields.get(number - 3)?.parse::<u64>().ok();
     let flags = field(9)?;
     let user_ticks = field(14)?;

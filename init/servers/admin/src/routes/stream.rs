@@ -107,17 +107,18 @@ impl Reader {
         }
         let name = process.name();
         let job = process.spec().job;
-        Err(match is_busy {
-            true => Failure::new(
+        Err(if is_busy {
+            Failure::new(
                 ErrorCode::Conflict,
                 format!("the node cannot {job} now: earlier requests for that still run"),
                 "end those, or wait for them; `kodo log` names the operator of a capture",
-            ),
-            false => Failure::new(
+            )
+        } else {
+            Failure::new(
                 ErrorCode::Unavailable,
                 format!("the node cannot {job}: its {name} process has not started in time"),
                 "the node may be overloaded: try again",
-            ),
+            )
         })
     }
 

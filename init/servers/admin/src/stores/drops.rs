@@ -89,8 +89,8 @@ impl Drops {
             same.and_then(|position| self.0.remove(position)).map_or(0, |(_, old)| old.packets);
         self.0.push_back((link, new));
         if self.0.len() > limits::DROPS {
-            let mut sources =
-                Vec::from_iter(self.0.iter().map(|(_, drop)| drop.source.ip()).zip(0..));
+            let mut sources: Vec<_> =
+                self.0.iter().map(|(_, drop)| drop.source.ip()).zip(0..).collect();
             sources.sort_unstable();
             let by_source = sources.chunk_by(|(one, _), (other, _)| one == other);
             // Each entry is a source and a position in the list, so a source's first is its oldest.

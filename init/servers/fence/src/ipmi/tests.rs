@@ -95,9 +95,10 @@ impl Controller {
             let proposed = [request[12], request[20], request[28]];
             return Some(packet::plain(
                 0x11,
-                &match proposed == suite.algorithms() {
-                    true => to(request[0], 0, &[console, &managed, &request[8..]]),
-                    false => vec![request[0], 0x11],
+                &if proposed == suite.algorithms() {
+                    to(request[0], 0, &[console, &managed, &request[8..]])
+                } else {
+                    vec![request[0], 0x11]
                 },
             ));
         }

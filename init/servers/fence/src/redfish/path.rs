@@ -32,9 +32,10 @@ pub(super) fn redirected(from: &str, location: &str, bmc: SocketAddr) -> Result<
         host.trim_matches(['[', ']']).parse() == Ok(bmc.ip())
             && uri.port_u16().unwrap_or(HTTPS) == bmc.port()
     });
-    match is_bmc || path.trim_end_matches('/') == from.trim_end_matches('/') {
-        true => Ok(path),
-        false => Err(Error::Foreign("a redirect to another host")),
+    if is_bmc || path.trim_end_matches('/') == from.trim_end_matches('/') {
+        Ok(path)
+    } else {
+        Err(Error::Foreign("a redirect to another host"))
     }
 }
 

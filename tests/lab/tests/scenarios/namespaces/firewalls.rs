@@ -31,7 +31,7 @@ fn probe(random: &mut Rng) -> Probe {
         .filter(|other| *other != lan)
         .flat_map(hosts)
         .chain(LANS[0].0.iter().copied());
-    let [from, to]: [Ipv4Addr; 2] = [hosts(lan).collect(), Vec::from_iter(others)]
+    let [from, to]: [Ipv4Addr; 2] = [hosts(lan).collect(), others.collect::<Vec<_>>()]
         .map(|all| all[random.usize(..all.len())].parse().expect("a known value"));
     // A node answers every ping, and the report says so for each input chain.
     let protocol = [TCP, TCP, UDP, if is_vip(to) { UDP } else { ICMP }][random.usize(..4)];
@@ -145,9 +145,10 @@ fn compare(bench: &Bench, seed: u64, tally: &mut Tally) {
         has_unknown: seed.is_multiple_of(3),
     };
     let mut chains = generator.chains();
-    let (command, text) = match generator.is_nft {
-        true => ("nft -f -", generator.nft(&mut chains)),
-        false => ("iptables-restore", rules::iptables(&mut chains)),
+    let (command, text) = if generator.is_nft {
+        ("nft -f -", generator.nft(&mut chains))
+    } else {
+        ("iptables-restore", rules::iptables(&mut chains))
     };
     let files = [("keepalived.conf", KEEPALIVED), ("rules", &text)]
         .map(|(path, text)| Source { path: path.to_owned(), bytes: text.into() });
@@ -193,7 +194,7 @@ fn compare(bench: &Bench, seed: u64, tally: &mut Tally) {
     let converted = kodo_config::filter::script::script(
         &cluster.ruleset(&cluster.nodes[0]).expect("a filter").rules,
     );
-    let probes = Vec::from_iter((0..PROBES).map(|_| probe(&mut generator.random)));
+    let probes: Vec<_> = (0..PROBES).map(|_| probe(&mut generator.random)).collect();
     let old = bench.try_rules(command, &text, &probes);
     let new = bench.try_rules("nft -f -", &converted, &probes);
     for (number, probe) in probes.iter().enumerate() {

@@ -101,9 +101,10 @@ pub(super) fn is_latent(fault: &Fault) -> bool {
 
 /// The faults for which a cluster is built. One of them shows what the others have left behind.
 pub(super) fn last_blow(draft: &mut Draft) -> Fault {
-    match draft.rng.chance(500) {
-        true => Fault::PowerCut(draft.rng.index(draft.plan.cluster.runners())),
-        false => parted_runners(draft),
+    if draft.rng.chance(500) {
+        Fault::PowerCut(draft.rng.index(draft.plan.cluster.runners()))
+    } else {
+        parted_runners(draft)
     }
 }
 
@@ -169,10 +170,8 @@ fn apart(draft: &mut Draft) -> Fault {
     let these = 1 + draft.rng.index(nodes - 1);
     let order = draft.some(nodes, nodes);
     let (these, others) = order.split_at(these);
-    let those = match draft.rng.chance(500) {
-        true => others.len(),
-        false => 1 + draft.rng.index(others.len()),
-    };
+    let those =
+        if draft.rng.chance(500) { others.len() } else { 1 + draft.rng.index(others.len()) };
     let rng = &mut draft.rng;
     Fault::Apart {
         these: these.iter().copied().collect(),
@@ -243,9 +242,10 @@ fn cable(draft: &mut Draft) -> Fault {
 fn unsteady_cable(draft: &mut Draft) -> Fault {
     let wire = wire(draft);
     let rng = &mut draft.rng;
-    match has_carrier(wire) && rng.chance(400) {
-        true => Fault::Flap(wire, rng.time(ms(40), ms(1500))),
-        false => Fault::Rough(wire, rough(rng, 700)),
+    if has_carrier(wire) && rng.chance(400) {
+        Fault::Flap(wire, rng.time(ms(40), ms(1500)))
+    } else {
+        Fault::Rough(wire, rough(rng, 700))
     }
 }
 

@@ -38,7 +38,7 @@ struct Reader<'a> {
 pub(super) fn read(statement: &Statement, table: &str, sets: &Sets) -> Vec<Rule> {
     let text = crate::read::text::lines("", &statement.text).map(|(_, line)| line);
     let text = if statement.text.contains('\n') {
-        Vec::from_iter(text).join(" ")
+        text.collect::<Vec<_>>().join(" ")
     } else {
         statement.text.clone()
     };
@@ -143,7 +143,7 @@ impl<'a> Reader<'a> {
         let is_not_verdict = |item: &Item| !is_in(VERDICTS, item.word());
         let head = 1 + usize::from(self.rest.get(1).is_some_and(is_not_verdict));
         let length = head + self.rest[head..].iter().take_while(|item| !begins(item)).count();
-        let condition = Vec::from_iter(self.rest[..length].iter().map(Item::text)).join(" ");
+        let condition = self.rest[..length].iter().map(Item::text).collect::<Vec<_>>().join(" ");
         self.rules.iter_mut().for_each(|rule| rule.add_unknown(&condition));
         self.skip(length);
     }
@@ -154,7 +154,7 @@ impl<'a> Reader<'a> {
         let words = self.peek_words();
         match words[..] {
             _ if let Some(verdict) =
-                verdict(&Vec::from_iter(self.rest.iter().take(8).map(Item::text))) =>
+                verdict(&self.rest.iter().take(8).map(Item::text).collect::<Vec<_>>()) =>
             {
                 self.end_with(&verdict);
             }
@@ -205,17 +205,21 @@ impl<'a> Reader<'a> {
         self.skip(2);
         let is_part =
             |word: &&str| is_in("fin syn rst psh ack urg ecn cwr 0 0x0 ( ) | , & / == != !", word);
-        let words = Vec::from_iter(self.peek_words().into_iter().take_while(is_part));
+        let words: Vec<_> = self.peek_words().into_iter().take_while(is_part).collect();
         self.skip(words.len());
         let is_negated = words.contains(&"!=") || words.contains(&"!");
         let flags = |words: &[&'a str]| {
-            Vec::from_iter(
-                words.iter().copied().filter(|word| word.starts_with(char::is_alphanumeric)),
-            )
+            words
+                .iter()
+                .copied()
+                .filter(|word| word.starts_with(char::is_alphanumeric))
+                .collect::<Vec<_>>()
         };
-        let parts = Vec::from_iter(
-            words.split(|word| is_in("/ == !=", word)).map(flags).filter(|flags| !flags.is_empty()),
-        );
+        let parts: Vec<_> = words
+            .split(|word| is_in("/ == !=", word))
+            .map(flags)
+            .filter(|flags| !flags.is_empty())
+            .collect();
         let (mask, set, is_negated) = match &parts[..] {
             [mask, set] if words[0] == "&" => (mask.clone(), set.clone(), is_negated),
             [set, mask] => (mask.clone(), set.clone(), is_negated),
@@ -282,8 +286,8 @@ impl<'a> Reader<'a> {
             Some(">" | "<=" | "gt" | "le") => format!(":{}", element.keys.concat()),
             _ => element.keys.concat(),
         });
-        let values = Vec::from_iter(values);
-        let values = Vec::from_iter(values.iter().map(String::as_str));
+        let values: Vec<_> = values.collect();
+        let values: Vec<_> = values.iter().map(String::as_str).collect();
         self.rules.iter_mut().try_for_each(|rule| add(rule, expression, is_negated, &values))
     }
 
@@ -314,7 +318,7 @@ impl<'a> Reader<'a> {
                 return None;
             }
             let mut rule = Rule {
-                verdict: verdict(&Vec::from_iter(data.iter().map(String::as_str)))?,
+                verdict: verdict(&data.iter().map(String::as_str).collect::<Vec<_>>())?,
                 ..rule.clone()
             };
             expressions
@@ -341,7 +345,7 @@ impl<'a> Reader<'a> {
             return self.read_map(&expressions, |target| nat_verdict(kind, target));
         }
         let is_target = |word: &&str| !is_in("comment persistent random fully-random", word);
-        let target = String::from_iter(self.rest.iter().map(Item::text).take_while(is_target));
+        let target: String = self.rest.iter().map(Item::text).take_while(is_target).collect();
         self.end_with(&nat_verdict(kind, &[&target])?);
         Some(())
     }

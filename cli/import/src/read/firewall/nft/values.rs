@@ -27,7 +27,7 @@ pub(super) fn take(items: &mut &[Item], table: &str, sets: &Sets) -> Option<Vec<
         [Item::Word(word)] if let Some(name) = word.strip_prefix('@') => {
             elements_of_block(sets.get(&(table.to_owned(), name.to_owned()))?.as_ref()?)
         }
-        _ => elements_of_items(&Vec::from_iter(value)),
+        _ => elements_of_items(&value.iter().collect::<Vec<_>>()),
     };
     // An empty set is filled by another program.
     let is_defined = |element: &Element| element.keys.iter().all(|key| !key.contains('$'));
@@ -36,7 +36,7 @@ pub(super) fn take(items: &mut &[Item], table: &str, sets: &Sets) -> Option<Vec<
 
 /// The elements between the braces of a set or map.
 fn elements_of_block(statements: &[Statement]) -> Vec<Element> {
-    elements_of_items(&Vec::from_iter(statements.iter().flat_map(|statement| &statement.items)))
+    elements_of_items(&statements.iter().flat_map(|statement| &statement.items).collect::<Vec<_>>())
 }
 
 /// The elements of a list that `,` or `|` separates. Nested sets are flattened.

@@ -50,7 +50,7 @@ fn route(speaker: &Speaker, &(address, preference): &(IpAddr, Preference)) -> St
     format!(
         "route {} blackhole {{ igp_metric = {metric}; {}}};\n",
         prefix(address),
-        String::from_iter(tags)
+        tags.collect::<String>()
     )
 }
 
@@ -65,7 +65,7 @@ fn export(Speaker { asn, vips, .. }: &Speaker, peer: &Peer) -> String {
                 && !announcement.goes_to(**address, peer.address)
         })
     });
-    let others = Vec::from_iter(others.map(|address| prefix(*address))).join(", ");
+    let others = others.map(|address| prefix(*address)).collect::<Vec<_>>().join(", ");
     let choice = if others.is_empty() {
         String::new()
     } else {
@@ -127,8 +127,8 @@ pub fn configuration(
         let _ = writeln!(
             text,
             "protocol static vips_{version} {{ {version};\n{}}}",
-            String::from_iter(lines)
+            lines.collect::<String>()
         );
     }
-    text + &String::from_iter(peers.iter().map(|peer| session(speaker, peer)))
+    text + &peers.iter().map(|peer| session(speaker, peer)).collect::<String>()
 }

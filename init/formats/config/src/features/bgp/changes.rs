@@ -39,9 +39,9 @@ impl Speaker {
                 ", {} in AS {}{}",
                 peer.address,
                 peer.asn,
-                String::from_iter(settings.into_iter().flatten())
+                settings.into_iter().flatten().collect::<String>()
             )
         });
-        format!("AS {}, BFD {}{}", self.asn, Show(self.bfd), String::from_iter(peers))
+        format!("AS {}, BFD {}{}", self.asn, Show(self.bfd), peers.collect::<String>())
     }
 }

@@ -9,7 +9,7 @@ const NAMED: [(&str, u16); 3] = [("no-export", 65281), ("no-advertise", 65282), 
 impl Parse for Community {
     const WHAT: &'static str = "a community in quotes, such as \"65000:100\"";
     fn parse(text: &str) -> Result<Self, ParseError> {
-        let numbered = || match Vec::from_iter(text.split(':'))[..] {
+        let numbered = || match text.split(':').collect::<Vec<_>>()[..] {
             [asn, value] => Some(Community::Standard(asn.parse().ok()?, value.parse().ok()?)),
             [asn, first, second] => {
                 Some(Community::Large(asn.parse().ok()?, first.parse().ok()?, second.parse().ok()?))

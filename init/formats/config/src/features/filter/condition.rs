@@ -131,7 +131,7 @@ fn family(address: IpAddr) -> &'static str {
 
 /// Formats values for `nft`: a single value as it is, several as a sorted set in braces.
 fn set(values: impl IntoIterator<Item = impl Display>) -> String {
-    let mut all = Vec::from_iter(values.into_iter().map(|value| value.to_string()));
+    let mut all: Vec<_> = values.into_iter().map(|value| value.to_string()).collect();
     all.sort();
     all.dedup();
     match &all[..] {

@@ -36,10 +36,11 @@ impl Rules<'_> {
             self.clamp_mss(vec![Vec::new()], mss);
         }
         let [first, rest] = self.written_rules();
-        let open: &[_] = match first.is_empty() {
-            true => &[Tracking::EstablishedOrRelated],
+        let open: &[_] = if first.is_empty() {
+            &[Tracking::EstablishedOrRelated]
+        } else {
             // The packets of clients go on, so that a new rule also denies their open connections.
-            false => &[Tracking::Reply, Tracking::Related],
+            &[Tracking::Reply, Tracking::Related]
         };
         self.add(own, OPEN, any_of(open.iter().copied().map(Condition::Tracked)), Action::Accept);
         let crossover =
@@ -93,9 +94,10 @@ impl Rules<'_> {
         let mtu = mtus.min().unwrap_or(Nic::MTU);
         for (is_ipv4, headers) in [(true, 40), (false, 60)] {
             let addresses = self.cluster.balancers.iter().map(|balancer| balancer.address);
-            let to = Vec::from_iter(
-                addresses.filter(|address| address.is_ipv4() == is_ipv4).map(Network::from),
-            );
+            let to: Vec<_> = addresses
+                .filter(|address| address.is_ipv4() == is_ipv4)
+                .map(Network::from)
+                .collect();
             if !to.is_empty() {
                 let mss = if mss == Mss::Mtu { Mss::Bytes(mtu - headers) } else { mss };
                 self.clamp_mss(Traffic { to, ..Traffic::default() }.matches(self.node), mss);
@@ -174,7 +176,7 @@ impl Rules<'_> {
                 .iter()
                 .find(|vip| vip.addresses.iter().any(|cidr| cidr.address == balancer.address));
             let to_clients = Traffic { lans: [None, vip.map(|vip| vip.lan)], ..Traffic::default() };
-            let addresses = Vec::from_iter(servers.iter().map(core::net::SocketAddr::ip));
+            let addresses: Vec<_> = servers.iter().map(core::net::SocketAddr::ip).collect();
             let errors =
                 any_of(by_version(&addresses, |address| address).map(Condition::ErrorAbout));
             for leaves in to_clients.matches(self.node) {
@@ -211,7 +213,7 @@ impl Rules<'_> {
         let tables = self.filter.nat.iter().filter(|nat| nat.to.is_some() && !nat.is_one_to_one);
         let Some(first) = tables.clone().next() else { return };
         let addresses =
-            by_version(&Vec::from_iter(tables.map(|nat| nat.address)), |address| address);
+            by_version(&tables.map(|nat| nat.address).collect::<Vec<_>>(), |address| address);
         let matches =
             addresses.map(|addresses| vec![Condition::Forwarded, Condition::SentTo(addresses)]);
         self.add(first.line, "port forwarding", matches.into(), Action::Accept);

@@ -136,9 +136,12 @@ pub(super) const BFD: [u16; 2] = [3784, 4784];
 
 /// The BGP and BFD traffic from the routers to the nodes; `None` if no node has a peer.
 pub(super) fn peerings(cluster: &Cluster) -> Option<Traffic> {
-    let from = Vec::from_iter(
-        cluster.bgp.iter().flat_map(|speaker| &speaker.peers).map(|peer| peer.address.into()),
-    );
+    let from: Vec<_> = cluster
+        .bgp
+        .iter()
+        .flat_map(|speaker| &speaker.peers)
+        .map(|peer| peer.address.into())
+        .collect();
     (!from.is_empty()).then(|| Traffic {
         from,
         tcp: Ports::each([179]),

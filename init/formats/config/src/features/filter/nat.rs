@@ -91,14 +91,13 @@ pub(super) fn add(
     let to = value(sink, raw.to);
     let (group, addresses) =
         listener(sink, cluster, raw.vip, raw.address).filter(|_| !sink.failed())?;
-    let others = Vec::from_iter(
-        traffic
-            .from
-            .iter()
-            .chain(&except)
-            .map(|network| network.0.address)
-            .chain(to.map(|target| target.address)),
-    );
+    let others: Vec<_> = traffic
+        .from
+        .iter()
+        .chain(&except)
+        .map(|network| network.0.address)
+        .chain(to.map(|target| target.address))
+        .collect();
     let Some(address) = addresses
         .into_iter()
         .find(|address| others.iter().all(|other| other.is_ipv4() == address.is_ipv4()))

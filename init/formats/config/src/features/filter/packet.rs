@@ -223,10 +223,11 @@ impl Walk {
             .map(|server| server.endpoint);
         let proxied =
             proxy.into_iter().flat_map(|proxy| &proxy.routes).flat_map(|route| &route.servers);
-        let servers = Vec::from_iter(balanced.chain(proxied.map(|server| server.address.into())));
-        Some(match servers.is_empty() {
-            true => format!("delivered to {}", listener.name),
-            false => format!("delivered to {}, with the servers {}", listener.name, each(servers)),
+        let servers: Vec<_> = balanced.chain(proxied.map(|server| server.address.into())).collect();
+        Some(if servers.is_empty() {
+            format!("delivered to {}", listener.name)
+        } else {
+            format!("delivered to {}, with the servers {}", listener.name, each(servers))
         })
     }
 }
@@ -262,8 +263,8 @@ pub fn follow(
     packet: Packet,
     port: Option<&str>,
 ) -> Result<Journey, String> {
-    let names =
-        Vec::from_iter((0..node.nics.len()).map(|position| Cluster::port_name(node, position)));
+    let names: Vec<_> =
+        (0..node.nics.len()).map(|position| Cluster::port_name(node, position)).collect();
     let arrival = match port {
         Some(port) => names
             .iter()

@@ -33,7 +33,7 @@ impl TypedRule {
             chain: self.chain,
             line: self.line,
             reason: self.reason.clone(),
-            matches: Vec::from_iter(self.conditions.iter().map(ToString::to_string)).join(" "),
+            matches: self.conditions.iter().map(ToString::to_string).collect::<Vec<_>>().join(" "),
             action: self.action.to_string(),
             is_public: self.is_public,
         }
@@ -109,8 +109,8 @@ impl<'a> Rules<'a> {
     /// the last deny rule, and the allow rules after it.
     pub(super) fn written_rules(&self) -> [Vec<&'a WrittenRule>; 2] {
         let is_forward = self.chain == Chain::Forward;
-        let mut first =
-            Vec::from_iter(self.filter.rules.iter().filter(|rule| rule.forward == is_forward));
+        let mut first: Vec<_> =
+            self.filter.rules.iter().filter(|rule| rule.forward == is_forward).collect();
         let rest =
             first.split_off(first.iter().rposition(|rule| rule.denies).map_or(0, |last| last + 1));
         [first, rest]
@@ -119,9 +119,10 @@ impl<'a> Rules<'a> {
     /// Adds rules from `[[filter.allow]]` and `[[filter.deny]]` to the current chain.
     pub(super) fn add_written(&mut self, rules: &[&WrittenRule]) {
         for WrittenRule { line, denies, traffic, .. } in rules {
-            match denies {
-                true => self.add(*line, "denied", traffic.matches(self.node), Action::Drop),
-                false => self.admit(*line, "allowed", traffic.matches(self.node)),
+            if *denies {
+                self.add(*line, "denied", traffic.matches(self.node), Action::Drop);
+            } else {
+                self.admit(*line, "allowed", traffic.matches(self.node));
             }
         }
     }
@@ -131,7 +132,7 @@ impl<'a> Rules<'a> {
         self.add(
             self.filter.lines.own,
             "all else",
-            Vec::from_iter(self.filter.drops.then(Vec::new)),
+            self.filter.drops.then(Vec::new).into_iter().collect::<Vec<_>>(),
             Action::Drop,
         );
     }
@@ -178,9 +179,12 @@ impl<'a> Rules<'a> {
                 .iter()
                 .any(|balancer| balancer.address == at && balancer.protocol == Protocol::Ftp)
         };
-        let to = Vec::from_iter(
-            filter.nat.iter().filter(|nat| !has_ftp(nat.address)).map(|nat| nat.address.into()),
-        );
+        let to: Vec<_> = filter
+            .nat
+            .iter()
+            .filter(|nat| !has_ftp(nat.address))
+            .map(|nat| nat.address.into())
+            .collect();
         if !to.is_empty() {
             self.add(
                 own,
@@ -227,9 +231,8 @@ impl<'a> Rules<'a> {
             Action::Accept,
         );
         // These would only be counted as drops.
-        let witness = Vec::from_iter(
-            cluster.witness.iter().map(|witness| (witness.address, witness.port).into()),
-        );
+        let witness: Vec<_> =
+            cluster.witness.iter().map(|witness| (witness.address, witness.port).into()).collect();
         self.add(
             own,
             "the witness",

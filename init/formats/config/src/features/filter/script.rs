@@ -93,12 +93,11 @@ pub fn script_with_counts(rules: &[Rule], counts: &Counts) -> String {
 /// rules. The kernel ends the trial after `time`, even if the process that ran the script dies.
 #[must_use]
 pub fn trial(rules: &[Rule], port: u16, time: Duration) -> String {
-    let lines = String::from_iter(
-        rules
-            .iter()
-            .filter(|rule| rule.chain == Chain::Input)
-            .map(|rule| format!("{} {}\n", rule.matches, rule.action)),
-    );
+    let lines: String = rules
+        .iter()
+        .filter(|rule| rule.chain == Chain::Input)
+        .map(|rule| format!("{} {}\n", rule.matches, rule.action))
+        .collect();
     let set = format!(
         "set tried {{ type inet_service; flags timeout; elements = {{ {port} timeout {}s }}; }}",
         time.as_secs()

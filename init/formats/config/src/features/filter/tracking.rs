@@ -68,7 +68,7 @@ impl Rules<'_> {
             .iter()
             .filter(|balancer| balancer.protocol == Protocol::Ftp)
             .map(|balancer| balancer.address);
-        let tracked = BTreeSet::from_iter(filter.nat.iter().map(|nat| nat.address).chain(ftp));
+        let tracked: BTreeSet<_> = filter.nat.iter().map(|nat| nat.address).chain(ftp).collect();
         let open = filter.allowed().filter(|rule| {
             !rule.forward
                 && rule.traffic.from.is_empty()
@@ -81,11 +81,11 @@ impl Rules<'_> {
             .map(|listener| &listener.traffic)
             .chain(open.map(|rule| &rule.traffic))
             .flat_map(|traffic| traffic.udp.clone());
-        let udp = Vec::from_iter(
-            udp.filter(|ports| *ports != Ports::ALL)
-                .chain([IPVS])
-                .chain(Ports::each([cluster.udp_port])),
-        );
+        let udp: Vec<_> = udp
+            .filter(|ports| *ports != Ports::ALL)
+            .chain([IPVS])
+            .chain(Ports::each([cluster.udp_port]))
+            .collect();
         for (chain, own, is_local) in [
             (Chain::RawInput, Side::Destination, &[Condition::NotRouted][..]),
             (Chain::RawOutput, Side::Source, &[]),
@@ -121,13 +121,12 @@ impl Rules<'_> {
         for (protocol, number) in
             [(Protocol::Tcp, IpProtocol::TCP), (Protocol::Udp, IpProtocol::UDP)]
         {
-            let mut all = Vec::from_iter(
-                cluster
-                    .balancers
-                    .iter()
-                    .filter(|balancer| balancer.protocol == protocol)
-                    .flat_map(implied::reply_sources),
-            );
+            let mut all: Vec<_> = cluster
+                .balancers
+                .iter()
+                .filter(|balancer| balancer.protocol == protocol)
+                .flat_map(implied::reply_sources)
+                .collect();
             all.retain(|server| {
                 !filter.nat.iter().filter_map(|nat| nat.to).any(|target| {
                     target.address == server.ip()

@@ -27,24 +27,31 @@ impl Traffic {
     pub(super) fn matches(&self, node: &Node) -> Selection {
         let mut on_links = Vec::new();
         for (side, lan) in [Side::Source, Side::Destination].into_iter().zip(self.lans) {
-            let link = lan.map(|lan| Vec::from_iter(links(node, NicRole::Lan).nth(lan)));
+            let link =
+                lan.map(|lan| links(node, NicRole::Lan).nth(lan).into_iter().collect::<Vec<_>>());
             on_links.extend(link.map(|link| Condition::Link(side, link)));
         }
         let [from, to] =
             [&self.from, &self.to].map(|all| by_version(all, |network| network.0.address));
-        let mut addressed = Vec::from_iter(from.into_iter().zip(to).map(|(from, to)| {
-            let from = (!self.from.is_empty()).then_some(Condition::Address(Side::Source, from));
-            let to = (!self.to.is_empty()).then_some(Condition::Address(Side::Destination, to));
-            Vec::from_iter(on_links.iter().cloned().chain(from).chain(to))
-        }));
+        let mut addressed: Vec<_> = from
+            .into_iter()
+            .zip(to)
+            .map(|(from, to)| {
+                let from =
+                    (!self.from.is_empty()).then_some(Condition::Address(Side::Source, from));
+                let to = (!self.to.is_empty()).then_some(Condition::Address(Side::Destination, to));
+                on_links.iter().cloned().chain(from).chain(to).collect::<Vec<_>>()
+            })
+            .collect();
         addressed.dedup();
-        let kinds = match self.has_all_protocols() {
-            true => vec![Vec::new()],
-            false => any_of([
+        let kinds = if self.has_all_protocols() {
+            vec![Vec::new()]
+        } else {
+            any_of([
                 Condition::Port(IpProtocol::TCP, Side::Destination, self.tcp.clone()),
                 Condition::Port(IpProtocol::UDP, Side::Destination, self.udp.clone()),
                 Condition::Protocol(self.protocols.clone()),
-            ]),
+            ])
         };
         let all = kinds.iter().flat_map(|kind| and(addressed.clone(), kind));
         all.filter(|conditions| !conditions.iter().any(Condition::is_impossible)).collect()
@@ -58,9 +65,10 @@ impl Traffic {
     /// The selected TCP ports, and the selected UDP ports.
     pub(super) fn ports(&self) -> [&[Ports]; 2] {
         [(IpProtocol::TCP, &self.tcp), (IpProtocol::UDP, &self.udp)].map(|(protocol, ports)| {
-            match self.has_all_protocols() || self.protocols.contains(&protocol) {
-                true => &[Ports::ALL][..],
-                false => ports,
+            if self.has_all_protocols() || self.protocols.contains(&protocol) {
+                &[Ports::ALL][..]
+            } else {
+                ports
             }
         })
     }

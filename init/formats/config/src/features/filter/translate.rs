@@ -11,7 +11,9 @@ impl Nat {
     /// The inside hosts whose source address is translated to the VIP. Empty for port forwarding.
     pub(super) fn inside(&self) -> Vec<Network> {
         match self.to {
-            Some(host) => Vec::from_iter(self.is_one_to_one.then(|| host.address.into())),
+            Some(host) => {
+                self.is_one_to_one.then(|| host.address.into()).into_iter().collect::<Vec<_>>()
+            }
             None => self.traffic.from.clone(),
         }
     }
@@ -92,7 +94,7 @@ impl Rules<'_> {
                     Condition::Address(Side::Destination, vec![host.address.into()]),
                 ]
             });
-            self.translate_source(nat, Vec::from_iter(neighbours), false);
+            self.translate_source(nat, neighbours.into_iter().collect::<Vec<_>>(), false);
         }
     }
 

@@ -21,7 +21,7 @@ pub(crate) fn warn_of_fragile_gateways(
             && cluster.filter.as_ref().is_none_or(|_| cluster.gateway().is_some());
         let promoted = group.promotes.iter().flat_map(|clone| &cluster.groups[*clone].members);
         let services = promoted.chain(&group.members).filter_map(|member| member.service());
-        let services = Vec::from_iter(services.map(|service| &cluster.services[service]));
+        let services: Vec<_> = services.map(|service| &cluster.services[service]).collect();
         if services.is_empty() || !(is_gateway || cluster.gateway() == Some(at)) {
             continue;
         }
@@ -58,7 +58,7 @@ pub(crate) fn warn_of_parting_routers(
     let lans = |at: usize| {
         let vips = (0..cluster.vips.len())
             .filter(|vip| cluster.groups[at].members.contains(&Member::Vip(*vip)));
-        BTreeSet::from_iter(vips.map(|vip| cluster.vips[vip].lan))
+        vips.map(|vip| cluster.vips[vip].lan).collect::<BTreeSet<_>>()
     };
     // The group at the end of its chain of colocations.
     let leader = |at: usize| {
@@ -72,8 +72,8 @@ pub(crate) fn warn_of_parting_routers(
         };
         core::iter::successors(Some(at), next).take(cluster.groups.len()).last()
     };
-    let routers =
-        Vec::from_iter((0..cluster.groups.len()).filter(|at| cluster.routes(&cluster.groups[*at])));
+    let routers: Vec<_> =
+        (0..cluster.groups.len()).filter(|at| cluster.routes(&cluster.groups[*at])).collect();
     for &at in &routers {
         let can_part = |other: &&usize| {
             **other < at && leader(**other) != leader(at) && lans(**other).is_disjoint(&lans(at))
@@ -160,8 +160,8 @@ fn lifted_restriction(
 /// The warning for a `[[nat]]` table that is valid, but is unlikely to have an effect. `filter` has
 /// the tables that come before it.
 pub(super) fn of_nat(nat: &Nat, cluster: &Cluster, filter: &Filter) -> Option<Warning> {
-    let ports =
-        Vec::from_iter(Cluster::ports(cluster.runners().next()?, NicRole::Lan).map(|(_, nic)| nic));
+    let ports: Vec<_> =
+        Cluster::ports(cluster.runners().next()?, NicRole::Lan).map(|(_, nic)| nic).collect();
     let has = |nic: &Nic, hosts: &Network| {
         nic.is_on_link(hosts.0.address)
             || nic.routes.iter().any(|route| Network(route.to).covers(*hosts))

@@ -12,7 +12,7 @@ use crate::shared::words::and;
 /// Adds the differences in the groups, their order, and the rules between them to `list`.
 pub(crate) fn compare(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
     list.named("group", &InFile::all(old), &InFile::all(new));
-    let order = both.map(|file| Vec::from_iter(file.groups.iter().map(|group| &group.name)));
+    let order = both.map(|file| file.groups.iter().map(|group| &group.name).collect::<Vec<_>>());
     let [old_names, new_names] = order.each_ref().map(BTreeSet::from_iter);
     if old_names == new_names {
         let rows = order.map(|names| vec![("order in the file", Takes::Nothing, each(names))]);

@@ -195,10 +195,7 @@ pub(crate) fn resource(service: &Service, position: usize, act: Duration) -> eng
 
 /// The name of a service's role. It has a space, so it differs from all names in the file.
 fn name<const N: usize>(service: &Service) -> heapless::String<N> {
-    let what = match service.everywhere {
-        true => " in use",
-        false => " role",
-    };
+    let what = if service.everywhere { " in use" } else { " role" };
     let name = &service.name[..service.name.len().min(N - what.len())];
     word(&format!("{name}{what}"))
 }

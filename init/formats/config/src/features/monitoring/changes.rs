@@ -54,9 +54,10 @@ fn rows(new: &Monitoring, old: Option<&Monitoring>) -> Vec<Row> {
 fn row<T: PartialEq>(kind: &'static str, new: &[T], old: &[T], describe: fn(&T) -> String) -> Row {
     let one = |table: &T| {
         let text = describe(table);
-        match old.iter().any(|old| old != table && describe(old) == text) {
-            true => format!("{text} with another secret or authority"),
-            false => text,
+        if old.iter().any(|old| old != table && describe(old) == text) {
+            format!("{text} with another secret or authority")
+        } else {
+            text
         }
     };
     (kind, Takes::Nothing, each(new.iter().map(one)))

@@ -76,16 +76,17 @@ impl Parse for Address {
             !atom.is_empty() && atom.chars().all(allowed)
         };
         let (user, domain) = text.split_once('@').unwrap_or_default();
-        match text.len() <= 254
+        if text.len() <= 254
             && user.len() <= 64
             && user.split('.').all(is_atom)
             && is_domain(domain)
         {
-            true => Ok(Address(text.to_owned())),
-            false => Err(ParseError::new(
+            Ok(Address(text.to_owned()))
+        } else {
+            Err(ParseError::new(
                 format!("{text:?} is not a mail address"),
                 "write `user@domain` in ASCII, without a display name",
-            )),
+            ))
         }
     }
 }

@@ -22,12 +22,13 @@ impl Parse for Host {
             Ok(address) => !address.is_unspecified() && !address.is_multicast(),
             Err(_) => is_domain(text),
         };
-        match is_valid {
-            true => Ok(Host(text.to_owned())),
-            false => Err(ParseError::new(
+        if is_valid {
+            Ok(Host(text.to_owned()))
+        } else {
+            Err(ParseError::new(
                 format!("{text:?} is not the address or name of a host"),
                 "write an IP address or a DNS name; the port has the key `port`",
-            )),
+            ))
         }
     }
 }

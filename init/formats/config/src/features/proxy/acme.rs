@@ -78,9 +78,10 @@ pub(super) fn names(sink: &mut Sink<'_>, written: Vec<Spanned<String>>) -> Vec<S
         sink.error(address, "certificates are ordered for host names only")
             .help("write a name that DNS resolves to the VIP");
     }
-    let mut names = Vec::from_iter(
-        written.into_iter().map(|name| host_name(sink, name).trim_end_matches('.').to_lowercase()),
-    );
+    let mut names: Vec<_> = written
+        .into_iter()
+        .map(|name| host_name(sink, name).trim_end_matches('.').to_lowercase())
+        .collect();
     names.sort();
     names.dedup();
     names

@@ -96,7 +96,7 @@ impl Named for Proxy {
 
 /// Compares the settings of the routes that have the same conditions in both files.
 fn compare_routes(list: &mut List, proxy: &Proxy, old: &[ProxyRoute]) {
-    let mut unpaired = Vec::from_iter(old);
+    let mut unpaired: Vec<_> = old.iter().collect();
     for (number, new) in (1..).zip(&proxy.routes) {
         if let Some(at) = unpaired.iter().position(|old| conditions(old) == conditions(new)) {
             let place = Place::named("proxy", &proxy.name).key(format!("route {number}"));
@@ -123,7 +123,7 @@ fn route(route: &ProxyRoute) -> String {
 
 fn server(Backend { address, weight, tls, emergency, backup, verified }: &Backend) -> String {
     let flags = [(tls, " tls"), (backup, " backup"), (emergency, " emergency")];
-    let flags = String::from_iter(flags.iter().filter(|(set, _)| **set).map(|(_, word)| *word));
+    let flags: String = flags.iter().filter(|(set, _)| **set).map(|(_, word)| *word).collect();
     let verified = verified.as_ref().map(|(file, name)| format!(" verified by {file} as {name}"));
     format!("{address} weight {weight}{flags}{}", verified.unwrap_or_default())
 }

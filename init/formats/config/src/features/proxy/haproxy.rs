@@ -248,7 +248,7 @@ fn answer_challenges(out: &mut String, listener: &Proxy, proxies: &[&Proxy]) {
     let beside = proxies
         .iter()
         .filter(|proxy| proxy.addresses.iter().any(|at| listener.addresses.contains(at)));
-    let names = Vec::from_iter(beside.flat_map(|proxy| &proxy.acme).map(|name| word(name)));
+    let names: Vec<_> = beside.flat_map(|proxy| &proxy.acme).map(|name| word(name)).collect();
     if names.is_empty() {
         return;
     }
@@ -311,7 +311,8 @@ fn write_frontend(out: &mut String, proxy: &Proxy) {
     }
     line!(out, "  timeout client {}ms", proxy.client_timeout.as_millis());
     if !proxy.accept_proxy.is_empty() {
-        let senders = Vec::from_iter(proxy.accept_proxy.iter().map(ToString::to_string)).join(" ");
+        let senders =
+            proxy.accept_proxy.iter().map(ToString::to_string).collect::<Vec<_>>().join(" ");
         line!(out, "  tcp-request connection expect-proxy layer4 if {{ src {senders} }}");
     }
 }
@@ -332,7 +333,7 @@ fn write_tcp_rules(out: &mut String, proxy: &Proxy) {
         if route.hosts.is_empty() {
             return line!(out, "  default_backend {}.{n}", proxy.name);
         }
-        let hosts = Vec::from_iter(route.hosts.iter().map(|host| word(host))).join(" ");
+        let hosts = route.hosts.iter().map(|host| word(host)).collect::<Vec<_>>().join(" ");
         line!(out, "  use_backend {}.{n} if {{ {sni} -m str -i -- {hosts} }}", proxy.name);
     }
 }
@@ -573,9 +574,10 @@ impl Proxy {
     /// What happens to the open connections of `route` when it switches to or from a backup server.
     #[must_use]
     pub fn failover(&self, route: &ProxyRoute) -> Failover {
-        match self.tcp && route.servers.iter().any(|server| server.backup) {
-            true => route.failover.unwrap_or(Failover::Disconnect),
-            false => Failover::Keep,
+        if self.tcp && route.servers.iter().any(|server| server.backup) {
+            route.failover.unwrap_or(Failover::Disconnect)
+        } else {
+            Failover::Keep
         }
     }
 }

@@ -56,11 +56,12 @@ pub(crate) fn add(
         for other in all.services.iter().filter(|service| service.ports().any(is_needed)) {
             let clash = format!("the proxy needs the ports {port} and {} for itself", port + 1);
             // Earlier releases accept such `other_ports`.
-            match is_needed(other.port) {
-                true => sink.error(&place, clash),
-                false => sink.warning(&place, clash),
-            }
-            .help(format!("give the service `{}` another port", other.name));
+            let diagnostic = if is_needed(other.port) {
+                sink.error(&place, clash)
+            } else {
+                sink.warning(&place, clash)
+            };
+            diagnostic.help(format!("give the service `{}` another port", other.name));
         }
         let stem = &group_name[..group_name.len().min(NAME_MAX - SUFFIX.len())];
         let called = Name(format!("{stem}{SUFFIX}"));

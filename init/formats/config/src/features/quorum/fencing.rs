@@ -20,11 +20,11 @@ pub(crate) fn validate(sink: &mut Sink<'_>, general: &General, nodes: &Nodes) {
         if let Some((other, first)) = all().take(at).find(|(_, other)| same(other.get_ref())) {
             let item = sink.error(&place, format!("{} has the same BMC", other.title()));
             item.see(first.span(), "the first one");
-            match other.span == node.span {
-                true => item.help("remove one of the two"),
-                false => item
-                    .because(format!("fencing {} would power off the other node", node.title()))
-                    .help("correct `address`, or `system` if one BMC manages several systems"),
+            if other.span == node.span {
+                item.help("remove one of the two")
+            } else {
+                item.because(format!("fencing {} would power off the other node", node.title()))
+                    .help("correct `address`, or `system` if one BMC manages several systems")
             };
         }
         if let Some((owner, own)) = nodes.owner(one.address) {

@@ -139,9 +139,10 @@ fn accept(sink: &mut Sink<'_>, policy: &Spanned<SplitBrain>, general: &General, 
             "ping",
         )
     };
-    let evidence = match general.ping.is_empty() {
-        true => "Without `ping` targets, only a lost carrier shows that a node is off the LAN",
-        false => "The `ping` targets still move groups away from a node that is off the LAN",
+    let evidence = if general.ping.is_empty() {
+        "Without `ping` targets, only a lost carrier shows that a node is off the LAN"
+    } else {
+        "The `ping` targets still move groups away from a node that is off the LAN"
     };
     sink.note(policy, message)
         .because(format!(

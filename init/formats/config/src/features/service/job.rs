@@ -107,7 +107,7 @@ pub(super) fn read(
     has_cron_tz: bool,
     load: Loader<'_>,
 ) -> Vec<Job> {
-    let spans = Vec::from_iter(tables.iter().map(|table| table.span.clone()));
+    let spans: Vec<_> = tables.iter().map(|table| table.span.clone()).collect();
     too_many(sink, "jobs in one service", &spans, JOBS);
     let mut names = Unique::new();
     let job = |Entry { value: table, .. }| {

@@ -144,7 +144,7 @@ mod tests {
             ("0 3 */2 * 1-5", 2, 1440 + 180),
         ] {
             let schedule = Schedule::parse(text).unwrap();
-            let due = Vec::from_iter(week.clone().filter(|minute| schedule.includes(*minute)));
+            let due: Vec<_> = week.clone().filter(|minute| schedule.includes(*minute)).collect();
             assert_eq!((due.len(), due[0] - week.start), (count, first), "{text}");
         }
         for text in [
@@ -176,11 +176,11 @@ mod tests {
         ] {
             let schedule =
                 Schedule::parse(text).unwrap().in_zone("CET-1CEST,M3.5.0,M10.5.0/3").unwrap();
-            let due = Vec::from_iter((0..600).filter(|at| schedule.includes(day / 60 + at)));
+            let due: Vec<_> = (0..600).filter(|at| schedule.includes(day / 60 + at)).collect();
             assert_eq!(due, minutes, "{text}");
             let runs = core::iter::successors(Some(day - 80_000), |at| schedule.next_after(*at));
             let runs = runs.take_while(|at| *at < day + 36_000).filter(|at| *at >= day);
-            assert_eq!(Vec::from_iter(runs.map(|at| (at - day) / 60)), minutes, "{text}");
+            assert_eq!(runs.map(|at| (at - day) / 60).collect::<Vec<_>>(), minutes, "{text}");
         }
         // Nuuk changes at a negative hour.
         assert!(

@@ -108,10 +108,7 @@ pub fn filters(
             }
         }
     }
-    match sink.failed() {
-        true => Err(sink.finish()),
-        false => Ok((all, sink.finish())),
-    }
+    if sink.failed() { Err(sink.finish()) } else { Ok((all, sink.finish())) }
 }
 
 fn stranger(sink: &mut Sink<'_>, place: core::ops::Range<usize>, path: &str, name: &str) {

@@ -123,16 +123,15 @@ fn containing(
         }
         let is_flat =
             ports(nodes, 0).all(|(_, a)| ports(nodes, 0).all(|(_, b)| shares_network(a, b)));
-        match is_flat {
-            true => item
-                .because("without `lan`, a VIP belongs to the LAN whose network contains it")
-                .help(
-                    "write an unused address of that network; if the LAN carries another network \
+        if is_flat {
+            item.because("without `lan`, a VIP belongs to the LAN whose network contains it").help(
+                "write an unused address of that network; if the LAN carries another network \
                  too, write `lan = 1`",
-                ),
-            false => item
+            )
+        } else {
+            item
                 .because(format!("ARP cannot move it between these nodes: {WHY_ONE_NETWORK}"))
-                .help("connect the nodes to one network, for example by a VLAN; or announce it by BGP, with `routed = true`"),
+                .help("connect the nodes to one network, for example by a VLAN; or announce it by BGP, with `routed = true`")
         };
         return None;
     };

@@ -227,15 +227,16 @@ fn one_writer(sink: &mut Sink<'_>, general: &General, volume: &Spanned<String>, 
         SplitBrain::Quorum | SplitBrain::Witness | SplitBrain::Fence => return,
     };
     let name = volume.get_ref();
-    let (message, harm) = match shared {
-        true => (
+    let (message, harm) = if shared {
+        (
             format!("two nodes could take `{name}` from each other"),
             "a node that loses the disk resets itself, and then takes the disk back",
-        ),
-        false => (
+        )
+    } else {
+        (
             format!("both replicas of `{name}` could be written at once"),
             "afterwards each replica has writes that the other one lacks, and one of the two must be thrown away",
-        ),
+        )
     };
     sink.error(volume, message).see(policy, both).because(harm).help(
         "write `split_brain = \"witness\"` with a `[witness]` on a third machine, \
@@ -259,11 +260,14 @@ fn frozen(sink: &mut Sink<'_>, volume: &Spanned<String>, guarded: bool, clocks: 
         let longest = Show(ceil_ms(longest));
         sink.error(volume, format!("writes to `{}` can be paused for {longest}", volume.get_ref()))
             .see(place, "the time is derived from this")
-            .because("when the other node is lost, every write waits until that node can no longer \
-                 take over; the kernel panics if a process waits for its disk for a minute")
-            .help(match guarded {
-                true => "write a shorter `deadtime` or a shorter watchdog `timeout`, or remove `guarded`",
-                false => "write a shorter `deadtime`",
+            .because(
+                "when the other node is lost, every write waits until that node can no longer \
+                 take over; the kernel panics if a process waits for its disk for a minute",
+            )
+            .help(if guarded {
+                "write a shorter `deadtime` or a shorter watchdog `timeout`, or remove `guarded`"
+            } else {
+                "write a shorter `deadtime`"
             });
     }
 }

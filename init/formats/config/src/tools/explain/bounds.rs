@@ -159,15 +159,12 @@ impl Bounds {
                  seconds.",
             );
         }
-        let confirmed = match wants_answers(self.lease, self.keepalive) {
-            true => {
-                "The other nodes acknowledge a lease holder's heartbeat at once, because its \
+        let confirmed = if wants_answers(self.lease, self.keepalive) {
+            "The other nodes acknowledge a lease holder's heartbeat at once, because its \
                  lease is shorter than three keepalives."
-            }
-            false => {
-                "A heartbeat is acknowledged by another node's next heartbeat, up to a \
+        } else {
+            "A heartbeat is acknowledged by another node's next heartbeat, up to a \
                  keepalive later."
-            }
         };
         page.row(
             "spare beats",
@@ -214,12 +211,13 @@ impl Bounds {
     }
 
     fn lease(&self, page: &mut Page, cluster: &Cluster) {
-        let origin = match cluster.timing.written.lease {
-            true => "Set in the file.".to_owned(),
-            false => format!(
+        let origin = if cluster.timing.written.lease {
+            "Set in the file.".to_owned()
+        } else {
+            format!(
                 "The longest that fits: (deadtime / 1.{RHO_PERCENT:02} - R) * 0.{:02}.",
                 100 - RHO_PERCENT
-            ),
+            )
         };
         let confirmed =
             match (cluster.split_brain, cluster.nodes.len()) {

@@ -28,7 +28,7 @@ pub(super) fn failures(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
         .filter(|group| is_routed(cluster, group))
         .partition(|group| group.clones.is_some());
     let names = |groups: &[&Group]| {
-        Vec::from_iter(groups.iter().map(|group| group.name.as_str())).join(", ")
+        groups.iter().map(|group| group.name.as_str()).collect::<Vec<_>>().join(", ")
     };
     let detection = "three intervals of BFD, or the hold time of a peer without it; a router with a longer interval of its own takes longer";
     if !others.is_empty() {

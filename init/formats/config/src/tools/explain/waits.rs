@@ -106,17 +106,18 @@ fn moved(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
              its stop_timeout."
         ),
     );
-    let lan = match cluster.ping.is_empty() {
-        true => "The carrier must stay down for this long; then the groups fail over. A LAN \
+    let lan = if cluster.ping.is_empty() {
+        "The carrier must stay down for this long; then the groups fail over. A LAN \
              failure behind the switch is not detected, because the file has no `ping` \
              targets."
-            .to_owned(),
-        false => format!(
+            .to_owned()
+    } else {
+        format!(
             "The carrier must stay down for this long; then the groups fail over. If the LAN \
              fails behind the switch, the carrier stays up and unanswered pings detect the \
              failure, which takes up to {} longer.",
             Show(kodo_engine::limits::PING_SILENCE * bounds.deadtime + cluster.timing.warntime)
-        ),
+        )
     };
     let patience = cable_patience(cluster);
     let wait = format!("{} + stop + S", ms(patience));
@@ -187,9 +188,10 @@ fn silent(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
         _ => "The other nodes receive",
     };
     for (guarded, whose) in &kinds {
-        let wait = match guarded {
-            false => "deadtime",
-            true => "the data might still be written, so the guarded wait",
+        let wait = if *guarded {
+            "the data might still be written, so the guarded wait"
+        } else {
+            "deadtime"
         };
         page.case(
             &format!("Power loss or kernel panic of the active node{whose}"),
@@ -210,8 +212,13 @@ fn silent(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
         );
     }
     for (guarded, whose) in &kinds {
-        let stuck = match guarded {
-            false => format!(
+        let stuck = if *guarded {
+            format!(
+                "As with power loss: the watchdog resets the node within {}, and the guarded wait includes that.",
+                ms(cluster.watchdog.timeout + bounds.keepalive)
+            )
+        } else {
+            format!(
                 "As with power loss. Its kernel keeps running, but the gate on its NIC blocks \
                  the VIPs {} after {}; the watchdog resets the node within {}.",
                 ms(bounds.lease),
@@ -221,11 +228,7 @@ fn silent(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
                     _ => "the last acknowledged heartbeat",
                 },
                 ms(cluster.watchdog.timeout + bounds.keepalive)
-            ),
-            true => format!(
-                "As with power loss: the watchdog resets the node within {}, and the guarded wait includes that.",
-                ms(cluster.watchdog.timeout + bounds.keepalive)
-            ),
+            )
         };
         page.case(
             &format!("PID 1 of the active node hangs{whose}"),
@@ -266,9 +269,10 @@ fn crash(page: &mut Page, cluster: &Cluster, service: &Service) {
     };
     page.case(
         &format!("Service {} crashes", service.name),
-        &match has_standby {
-            true => "stop + S".to_owned(),
-            false => format!("{} + its start", Show(service.backoff_min)),
+        &if has_standby {
+            "stop + S".to_owned()
+        } else {
+            format!("{} + its start", Show(service.backoff_min))
         },
         &format!(
             "Detected at once and restarted in place after backoff_min; repeated crashes wait \
@@ -281,9 +285,10 @@ fn crash(page: &mut Page, cluster: &Cluster, service: &Service) {
     let noticed = probe.interval.max(probe.timeout) * fall + probe.timeout;
     page.case(
         &format!("Service {} hangs", service.name),
-        &match has_standby {
-            true => format!("up to {} + stop + S", Show(noticed)),
-            false => format!("up to {} + its start", Show(noticed + service.backoff_min)),
+        &if has_standby {
+            format!("up to {} + stop + S", Show(noticed))
+        } else {
+            format!("up to {} + its start", Show(noticed + service.backoff_min))
         },
         &format!(
             "{fall} consecutive failed health checks, one every {}, each with a timeout of {}. \
@@ -448,17 +453,18 @@ fn decided(page: &mut Page, cluster: &Cluster, bounds: &Bounds, words: &Words) {
     page.paragraph(&format!("split_brain = {}", words.rule));
     page.case(words.keeps, "none", "Nothing moves.");
     for (guarded, whose) in kinds(cluster) {
-        let stops = match guarded {
-            false => format!(
-                "its VIPs are silent {} (L and R) after the last acknowledged heartbeat",
-                ms(bounds.lease + bounds.release)
-            ),
-            true => format!(
+        let stops = if guarded {
+            format!(
                 "its VIPs are silent {} (L and R), and all members are stopped or the node is \
                  reset {} (L and guard), after the last acknowledged heartbeat",
                 ms(bounds.lease + bounds.release),
                 ms(bounds.lease + bounds.guard)
-            ),
+            )
+        } else {
+            format!(
+                "its VIPs are silent {} (L and R) after the last acknowledged heartbeat",
+                ms(bounds.lease + bounds.release)
+            )
         };
         page.case(
             &format!("{}{whose}", words.loses),

@@ -50,9 +50,9 @@ fn every_key_has_a_type_a_description_and_a_cost() {
 fn documented_costs_agree_with_the_differences_between_examples() {
     let examples =
         std::fs::read_dir(concat!(env!("CARGO_MANIFEST_DIR"), "/../../../image/examples")).unwrap();
-    let examples = Vec::from_iter(
-        examples.filter_map(|file| parse(&std::fs::read_to_string(file.unwrap().path()).ok()?)),
-    );
+    let examples: Vec<_> = examples
+        .filter_map(|file| parse(&std::fs::read_to_string(file.unwrap().path()).ok()?))
+        .collect();
     let keys = all();
     let mut compared = 0;
     for found in

@@ -148,7 +148,7 @@ mod tests {
     #[test]
     fn a_group_that_has_run_does_not_end_the_probation() {
         let found = verdicts(|at| Sample {
-            started: Vec::from_iter((at < 100).then(|| "www".to_owned())),
+            started: (at < 100).then(|| "www".to_owned()).into_iter().collect(),
             ..with((at >= 100).then(failed))
         });
         assert_eq!(found, [(20, Verdict::Confirm), (3620, Verdict::Keep)]);

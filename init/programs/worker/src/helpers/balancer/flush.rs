@@ -63,9 +63,10 @@ impl Flush {
     pub(super) fn sent(&mut self, now: Duration, nodes: usize) -> bool {
         let is_due = self.step == Step::Sending;
         if is_due {
-            self.step = match now < self.given_up_until {
-                true => Step::Confirming { nodes: 0, until: now },
-                false => Step::Confirming { nodes, until: now + CONFIRM },
+            self.step = if now < self.given_up_until {
+                Step::Confirming { nodes: 0, until: now }
+            } else {
+                Step::Confirming { nodes, until: now + CONFIRM }
             };
         }
         is_due

@@ -25,7 +25,7 @@ impl Listing {
     /// Reads up to [`BATCH`] lines, and adds their connections to the table. Returns true when the
     /// listing has ended.
     pub(super) fn advance(&mut self, now: u32, balancers: &[Balancer], table: &mut Table) -> bool {
-        let lines = Vec::from_iter(self.0.by_ref().take(BATCH).map_while(Result::ok));
+        let lines: Vec<_> = self.0.by_ref().take(BATCH).map_while(Result::ok).collect();
         for connection in lines.iter().filter_map(|line| parse(line, balancers)) {
             table.adopt(now, &connection);
         }
@@ -54,7 +54,7 @@ pub(crate) struct Listed {
 
 impl Listed {
     pub(crate) fn parse(line: &str) -> Option<Listed> {
-        let words = Vec::from_iter(line.split_ascii_whitespace());
+        let words: Vec<_> = line.split_ascii_whitespace().collect();
         let [protocol, from, from_port, to, to_port, at, at_port, state, expires, ..] = words[..]
         else {
             return None;

@@ -103,7 +103,7 @@ mod tests {
         recent.flush(&mut delayed);
         let all = |table: &Table| {
             let mut cursor = table::Key::default();
-            Vec::from_iter(std::iter::from_fn(|| table.write(50, &mut cursor, |_| true, 0)))
+            std::iter::from_fn(|| table.write(50, &mut cursor, |_| true, 0)).collect::<Vec<_>>()
         };
         assert!(all(&direct).len() > 50 && all(&direct) == all(&delayed));
     }

@@ -107,7 +107,7 @@ impl Helper {
             let sum = groups.entry(name(&balancer.group)).or_default();
             *sum = sum.and(own);
         }
-        let report = Vec::from_iter(groups);
+        let report: Vec<_> = groups.into_iter().collect();
         if self.reported.as_ref() != Some(&report) {
             self.pid1.send(&FromBalancer::Servers(report.clone()))?;
             self.reported = Some(report);

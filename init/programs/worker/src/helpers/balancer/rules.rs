@@ -100,8 +100,8 @@ impl Rules {
         for service in
             ipvs.services()?.into_iter().filter(|service| *service != super::relay::FILLER_SERVICE)
         {
-            let present =
-                Servers::from_iter(ipvs.servers(service)?.iter().map(|load| (load.address, unset)));
+            let present: Servers =
+                ipvs.servers(service)?.iter().map(|load| (load.address, unset)).collect();
             for balancer in balancers.iter().filter(|balancer| key(balancer) == service) {
                 let servers = balancer
                     .servers

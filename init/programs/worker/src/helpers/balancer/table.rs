@@ -171,7 +171,7 @@ pub(super) fn is_closed(entry: &[u8]) -> bool {
 pub(super) fn prolong(message: &mut [u8], id: u8) {
     /// `sync_refresh_period`, and the kernel's own lower limit, in seconds.
     const UNREPORTED: [u32; 2] = [60, 10];
-    let lengths = Vec::from_iter(entries(message, id).map(<[u8]>::len));
+    let lengths: Vec<_> = entries(message, id).map(<[u8]>::len).collect();
     let mut start = HEADER;
     for length in lengths {
         let entry = &mut message[start..start + length];

@@ -20,9 +20,9 @@ fn row<'t>(table: &'t str, key: &str) -> impl Iterator<Item = &'t str> + use<'t>
 pub(super) fn peerings(speaker: &Speaker, protocols: &str, sessions: &str) -> Vec<Peering> {
     let peering = |peer: &Peer| {
         let state =
-            format!("{:.100}", Vec::from_iter(row(protocols, &name(peer)).skip(4)).join(" "));
+            format!("{:.100}", row(protocols, &name(peer)).skip(4).collect::<Vec<_>>().join(" "));
         let bfd = sessions.lines().any(|line| {
-            let columns = Vec::from_iter(line.split_whitespace());
+            let columns: Vec<_> = line.split_whitespace().collect();
             matches!(columns[..], [address, _, "Up", ..] if address.parse() == Ok(peer.address))
         });
         Peering {

@@ -74,11 +74,12 @@ impl Search {
                 Err(error) => self.troubles.push(format!("softdog: {error}")),
             }
         }
-        let why = match self.troubles.is_empty() {
-            true => index.watchdog.as_ref().map_or("no device".into(), |driver| {
+        let why = if self.troubles.is_empty() {
+            index.watchdog.as_ref().map_or("no device".into(), |driver| {
                 format!("the driver {driver} of `[watchdog]` finds no device")
-            }),
-            false => self.troubles.join("; "),
+            })
+        } else {
+            self.troubles.join("; ")
         };
         Some((FromDev::NoWatchdog { why, is_named: index.watchdog.is_some() }, None))
     }
@@ -90,9 +91,10 @@ impl Search {
         let _ = watchdog.no_pretimeout();
         let through_helper = name == "IPMI";
         // When PID 1 stops, one feeding may be in progress and another one waiting.
-        let delay = match through_helper {
-            true => 2 * feeding(&watchdog).unwrap_or(SLOW_FEEDING),
-            false => Duration::ZERO,
+        let delay = if through_helper {
+            2 * feeding(&watchdog).unwrap_or(SLOW_FEEDING)
+        } else {
+            Duration::ZERO
         };
         let latest = |timeout| countdown::latest_reset(&name, timeout) + delay;
         let set = countdown::set(self.bound, latest, |seconds| watchdog.set_timeout(seconds));
@@ -104,10 +106,7 @@ impl Search {
         // running unfed. PID 1 reports persistent errors.
         let _ = watchdog.feed();
         let caused_last_reset = watchdog.caused_last_reset().unwrap_or(false);
-        let descriptor = match through_helper {
-            true => helper(watchdog)?,
-            false => watchdog.into_fd(),
-        };
+        let descriptor = if through_helper { helper(watchdog)? } else { watchdog.into_fd() };
         let found =
             FromDev::Watchdog(FoundWatchdog { name, granted, caused_last_reset, through_helper });
         Ok((found, Some(descriptor)))

@@ -188,7 +188,7 @@ impl Helper {
 
     /// Installs the files of the active update in all roots.
     pub(super) fn restore_all(&mut self) {
-        for directory in Vec::from_iter(self.sites.keys().cloned()) {
+        for directory in self.sites.keys().cloned().collect::<Vec<_>>() {
             self.restore(&directory);
         }
     }

@@ -37,11 +37,12 @@ impl Helper {
             record::capacity(sectors * 512).into(),
         ]
         .map(|pages| pages * (PAGE as u64 >> 10));
-        match needed <= room {
-            true => Ok(()),
-            false => Err(Error::other(format!(
+        if needed <= room {
+            Ok(())
+        } else {
+            Err(Error::other(format!(
                 "the changes since the node's image was built need {needed} kB, and its state partition has room for {room} kB; {BY_IMAGE}"
-            ))),
+            )))
         }
     }
 }

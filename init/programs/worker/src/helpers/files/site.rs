@@ -182,9 +182,10 @@ impl Site {
     fn remove(&mut self, root: &Beneath, path: &str) -> Result<()> {
         let place = self.at.join(path);
         let original = self.original(path);
-        match original.is_symlink() || original.exists() {
-            true => root.link(&place, &original)?,
-            false => root.remove(&place)?,
+        if original.is_symlink() || original.exists() {
+            root.link(&place, &original)?;
+        } else {
+            root.remove(&place)?;
         }
         self.installed.remove(path);
         Ok(())

@@ -187,9 +187,10 @@ impl Node {
             }
             FromFiles::Applied(Token(2), Ok(())) => {
                 let passed = Passed { checked: true, probed: true, notes: Vec::new() };
-                let next = match self.file("html/index.html").is_some_and(|page| page == b"500") {
-                    true => ToFiles::Undo(Token(3), self.offer, Some("unhealthy".into())),
-                    false => ToFiles::Passed(self.offer, WEB, passed),
+                let next = if self.file("html/index.html").is_some_and(|page| page == b"500") {
+                    ToFiles::Undo(Token(3), self.offer, Some("unhealthy".into()))
+                } else {
+                    ToFiles::Passed(self.offer, WEB, passed)
                 };
                 self.helper.send(&next).unwrap();
             }

@@ -106,9 +106,12 @@ impl Update {
                     self.in_image.insert(id);
                     let path = host.roots.join(&service).join(item.path);
                     // One of the service's `files` may have replaced the image's file at this path.
-                    store.adopt(id, |to| match root::has(&path, item.attributes) {
-                        true => fs::hard_link(&path, to).map(|()| true),
-                        false => Ok(false),
+                    store.adopt(id, |to| {
+                        if root::has(&path, item.attributes) {
+                            fs::hard_link(&path, to).map(|()| true)
+                        } else {
+                            Ok(false)
+                        }
                     })?;
                 }
             }
@@ -130,8 +133,8 @@ impl Update {
 
     fn ranges<'a>(&self, files: impl Iterator<Item = &'a Entry>) -> Vec<Range> {
         let files = files.filter(|file| self.plan.listed && !self.in_image.contains(&file.id));
-        let mut ranges =
-            Vec::from_iter(files.map(|file| Range { id: file.id, offset: 0, length: file.size }));
+        let mut ranges: Vec<_> =
+            files.map(|file| Range { id: file.id, offset: 0, length: file.size }).collect();
         let indexes =
             self.plan.services.iter().flat_map(|own| own.index.iter().chain(&own.spare_index));
         ranges.sort_by_key(|range| indexes.clone().all(|index| index.id != range.id));

@@ -48,9 +48,10 @@ impl Helper {
     /// Removes the directories that belong neither to the image nor to an update, and are not `used`.
     pub(super) fn remove_versions(&mut self, used: &[String]) -> Result<()> {
         let updates = self.active.iter().chain(self.offer.iter().map(|offer| &offer.update));
-        let planned = Vec::from_iter(
-            updates.flat_map(|update| &update.plan.services).map(|service| &service.directory),
-        );
+        let planned: Vec<_> = updates
+            .flat_map(|update| &update.plan.services)
+            .map(|service| &service.directory)
+            .collect();
         let is_unused = |name: &String, _: &mut Site| {
             name.contains('@')
                 && !planned.contains(&name)

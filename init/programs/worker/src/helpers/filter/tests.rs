@@ -122,7 +122,7 @@ fn nftables_accepts_the_rules() {
         [[balancer]]\nname = 'files'\nvip = 'outside'\naddress = '192.168.0.33'\nport = 21\nprotocol = 'ftp'\nfrom = '198.51.100.0/24'\n\
         server = [{ address = '10.1.0.21' }]\n";
     let cluster = namespaces::gateway(
-        &(String::from_iter(blocks.filter_map(|block| block.split("```").next())) + more),
+        &(blocks.filter_map(|block| block.split("```").next()).collect::<String>() + more),
     );
     let rules = cluster.ruleset(&cluster.nodes[0]).unwrap().rules;
     for text in [script(&rules), trial(&rules, 5580, FILTER_TRIAL), script(&rules)] {

@@ -56,7 +56,9 @@ fn interrupts(nic: &str) -> Vec<PathBuf> {
     }
     let numbers =
         names_in(sysfs_path(nic, if is_virtio { "device/../msi_irqs" } else { "device/msi_irqs" }));
-    BTreeSet::from_iter(numbers.filter_map(|number| number.parse::<u32>().ok()))
+    numbers
+        .filter_map(|number| number.parse::<u32>().ok())
+        .collect::<BTreeSet<_>>()
         .into_iter()
         .map(|number| PathBuf::from(format!("/proc/irq/{number}/smp_affinity_list")))
         .filter(|path| path.exists())
@@ -118,7 +120,7 @@ fn plan(
         return None;
     }
     let without_reserved = |all: &Processors| {
-        Processors::from_iter(all.iter().copied().filter(|processor| *processor != RESERVED))
+        all.iter().copied().filter(|processor| *processor != RESERVED).collect::<Processors>()
     };
     let all = without_reserved(online);
     let local = near.map(without_reserved).filter(|local| !local.is_empty()).unwrap_or(all.clone());
@@ -147,7 +149,7 @@ fn plan(
 /// begin at different processors.
 fn place(old: &[Processors], allowed: &Processors, turn: usize) -> Vec<Processors> {
     let is_placed = |own: &Processors| own.len() == 1 && own.is_subset(allowed);
-    let mut used = Vec::from_iter(old.iter().filter(|own| is_placed(own)).flatten().copied());
+    let mut used: Vec<_> = old.iter().filter(|own| is_placed(own)).flatten().copied().collect();
     let choose = |own: &Processors| {
         let kept = own & allowed;
         let candidates = if kept.is_empty() { allowed } else { &kept };
@@ -155,14 +157,14 @@ fn place(old: &[Processors], allowed: &Processors, turn: usize) -> Vec<Processor
         let chosen =
             in_turn.min_by_key(|candidate| used.iter().filter(|other| *other == candidate).count());
         used.extend(chosen.filter(|_| !is_placed(own)));
-        Processors::from_iter(chosen)
+        chosen.into_iter().collect::<Processors>()
     };
     old.iter().map(choose).collect()
 }
 
 /// Restricts interrupts, given by their affinity files, to the `allowed` processors.
 fn confine(interrupts: &[PathBuf], allowed: &Processors, turn: usize) -> Result<()> {
-    let old = Vec::from_iter(interrupts.iter().map(processors::listed));
+    let old: Vec<_> = interrupts.iter().map(processors::listed).collect();
     interrupts.iter().zip(&old).zip(place(&old, allowed, turn)).try_for_each(
         |((path, old), new)| {
             if new == *old { Ok(()) } else { fs::write(path, processors::list(&new)) }
@@ -271,8 +273,9 @@ mod tests {
             ("2-3 2-3 2-3", 0, "2 3 2"),
             ("1 2 3 1", 1, "1 2 3 1"),
         ] {
-            let new = super::place(&Vec::from_iter(old.split(' ').map(parse)), &parse("1-3"), turn);
-            assert_eq!(Vec::from_iter(new.iter().map(list)).join(" "), expected);
+            let new =
+                super::place(&old.split(' ').map(parse).collect::<Vec<_>>(), &parse("1-3"), turn);
+            assert_eq!(new.iter().map(list).collect::<Vec<_>>().join(" "), expected);
         }
     }
 }

@@ -283,10 +283,7 @@ fn an_address_is_behind_the_gate_for_as_long_as_it_is_bound() {
                 socket.recv(&mut [0; 8]).is_ok()
             };
             // the kernel detaches a program with some delay
-            match should {
-                true => (0..200).any(|_| arrives()),
-                false => !arrives(),
-            }
+            if should { (0..200).any(|_| arrives()) } else { !arrives() }
         };
         for gate in [true, true, false] {
             if gate {

@@ -86,7 +86,7 @@ impl Local {
             .lines()
             .filter(|line| line.contains("setenv "))
             .filter_map(|line| line.split_whitespace().nth(1));
-        let earlier = BTreeSet::from_iter(words.map(str::to_owned));
+        let earlier: BTreeSet<_> = words.map(str::to_owned).collect();
         let digest = hex(&sha256(&format!("{:?}", (&new.variables, &new.files))));
         let text = new.configuration(&digest, &earlier);
         for (name, content) in new.files.iter().chain([(&LOCAL_CONFIGURATION.to_owned(), &text)]) {

@@ -92,12 +92,11 @@ impl Master {
         let servers = self.servers(NEWEST)?;
         // A master that reloads answers without a table.
         servers.rows().next().ok_or(std::io::ErrorKind::InvalidData)?;
-        let mut routes = BTreeMap::from_iter(
-            instance
-                .compared
-                .iter()
-                .map(|(route, unknown)| (&**route, Unserved { certainly: 1, ..*unknown })),
-        );
+        let mut routes: BTreeMap<_, _> = instance
+            .compared
+            .iter()
+            .map(|(route, unknown)| (&**route, Unserved { certainly: 1, ..*unknown }))
+            .collect();
         for ((route, name), row) in servers.rows().filter(|(_, row)| !row.is_drained()) {
             let is_regular = endpoint(name)
                 .is_some_and(|server| !instance.emergency.contains(&(route.to_owned(), server)));
@@ -120,7 +119,7 @@ impl Master {
         let lines = answer.strip_prefix(NO_STATES).ok_or(std::io::ErrorKind::InvalidData)?.lines();
         let mut states = NO_STATES.to_owned();
         for line in lines.clone().filter(|line| !line.starts_with('#')) {
-            let mut columns = Vec::from_iter(line.split(' ').take(SAVED));
+            let mut columns: Vec<_> = line.split(' ').take(SAVED).collect();
             let [_, route, _, name, _, _, administrative, ..] = columns[..] else { continue };
             let is_drained = administrative.parse::<u8>().is_ok_and(|bits| bits & MAINTENANCE != 0);
             // A backend with a colon in its name checks an emergency server.
@@ -165,9 +164,10 @@ impl Master {
         let is_backup = |row: Row<'_>| row.get("bck") == "1";
         for (names @ (route, name), row) in newest.rows() {
             let Some(&stays) = instance.exclusive.get(route) else { continue };
-            let is_passed_over = match stays {
-                true => chosen.get(route).is_some_and(|server| server != name),
-                false => is_backup(row) && served.contains(route),
+            let is_passed_over = if stays {
+                chosen.get(route).is_some_and(|server| server != name)
+            } else {
+                is_backup(row) && served.contains(route)
             };
             if is_out(row) || is_passed_over {
                 former.insert(names);
@@ -175,8 +175,8 @@ impl Master {
                 served.insert(route);
             }
         }
-        let old =
-            Vec::from_iter(old_workers(&self.ask("show proc")?).map(|pid| format!("@!{pid}")));
+        let old: Vec<_> =
+            old_workers(&self.ask("show proc")?).map(|pid| format!("@!{pid}")).collect();
         for worker in old.iter().map(String::as_str).chain([NEWEST]) {
             let servers = if worker == NEWEST { newest.clone() } else { self.servers(worker)? };
             let used = servers.rows().filter(|((route, _), row)| {

@@ -120,11 +120,10 @@ impl Record {
                 start + most <= record.start || record.start + record.pages <= *start
             })
         };
-        let start = match most <= SMALL {
-            true => Some(HEADERS[header] + 1),
-            false => {
-                [LARGE, end(disk.size()?).saturating_sub(most).max(LARGE)].into_iter().find(is_free)
-            }
+        let start = if most <= SMALL {
+            Some(HEADERS[header] + 1)
+        } else {
+            [LARGE, end(disk.size()?).saturating_sub(most).max(LARGE)].into_iter().find(is_free)
         };
         let start = start.ok_or(ErrorKind::StorageFull)?;
         disk.write(HEADERS[header], &Page::new())?;

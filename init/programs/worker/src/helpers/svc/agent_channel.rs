@@ -51,10 +51,7 @@ impl AgentChannel {
             return Err(ActError::Errno(EBUSY));
         }
         self.turn = Some(token);
-        let request = match promoted {
-            true => ToAgent::Promote(token),
-            false => ToAgent::Demote(token),
-        };
+        let request = if promoted { ToAgent::Promote(token) } else { ToAgent::Demote(token) };
         self.send(request).map_err(|error| ActError::Errno(kodo_sys::errno(&error)))
     }
 

@@ -164,7 +164,7 @@ impl Examiner {
     /// Measures how much of its limits on open files, processes and memory each running service
     /// uses, and the memory of all services together.
     fn limits(&self) -> Vec<Limit> {
-        let mut all = Vec::from_iter(memory_use(&self.tree.services(), ""));
+        let mut all: Vec<_> = memory_use(&self.tree.services(), "").into_iter().collect();
         for Subject { name, cgroup, open_files, user, is_built_in } in &self.subjects {
             let processes = fs::read_to_string(cgroup.join("cgroup.procs")).unwrap_or_default();
             // The size of that directory is the number of open files.

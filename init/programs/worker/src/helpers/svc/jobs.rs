@@ -377,10 +377,11 @@ mod tests {
             arrivals: [(0, Duration::from_secs(held.start))].into(),
             ..Jobs::default()
         };
-        Vec::from_iter(held.filter(|now| {
+        held.filter(|now| {
             jobs.advance(Duration::from_secs(*now), Duration::from_secs(clock(*now)));
             std::mem::take(&mut jobs.all[0].state.is_due)
-        }))
+        })
+        .collect()
     }
 
     #[test]

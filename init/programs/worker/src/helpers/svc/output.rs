@@ -111,10 +111,12 @@ impl Output {
         let mut bytes = 0;
         let lines =
             self.tail.iter().rev().map(|line| &line[..line.floor_char_boundary(TAIL.1 / 2)]);
-        let mut lines = Vec::from_iter(lines.take_while(|line| {
-            bytes += line.len() + 3;
-            bytes <= TAIL.1
-        }));
+        let mut lines: Vec<_> = lines
+            .take_while(|line| {
+                bytes += line.len() + 3;
+                bytes <= TAIL.1
+            })
+            .collect();
         lines.reverse();
         lines
     }
@@ -129,9 +131,10 @@ impl Output {
 
     /// The reason for a failure, followed by the last lines.
     pub(super) fn explain(&self, why: &str) -> String {
-        match self.tail.is_empty() {
-            true => format!("{why}; it printed nothing"),
-            false => format!("{why}; last output: {}", self.tail().join(" | ")),
+        if self.tail.is_empty() {
+            format!("{why}; it printed nothing")
+        } else {
+            format!("{why}; last output: {}", self.tail().join(" | "))
         }
     }
 }

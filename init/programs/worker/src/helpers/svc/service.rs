@@ -206,13 +206,12 @@ impl Service {
         }
         let (reader, writer) = process::pipe(self.setup.identity.user)?;
         let mut why = vec![format!("KODO_EVENT={}", word(reason))];
-        let listener = match self.setup.notifies {
-            true => {
-                let (listener, name) = Listener::bind()?;
-                why.push(format!("{}=@{name}", ready::VARIABLE));
-                Some(listener)
-            }
-            false => None,
+        let listener = if self.setup.notifies {
+            let (listener, name) = Listener::bind()?;
+            why.push(format!("{}=@{name}", ready::VARIABLE));
+            Some(listener)
+        } else {
+            None
         };
         let wanted = !self.setup.promote.is_empty() || self.setup.agent;
         let channel = wanted.then(seqpacket::pair);
@@ -463,11 +462,10 @@ impl Service {
         let limit_hits = event("oom ");
         let [old_kills, old_limit_hits] =
             std::mem::replace(&mut self.memory_events, [kills, limit_hits]);
-        let cause = match limit_hits > old_limit_hits {
-            true => "it has reached its limit: raise `memory`, unless it leaks",
-            false => {
-                "the services have used all of it: see `kodo processes`, and set `memory` or add some"
-            }
+        let cause = if limit_hits > old_limit_hits {
+            "it has reached its limit: raise `memory`, unless it leaks"
+        } else {
+            "the services have used all of it: see `kodo processes`, and set `memory` or add some"
         };
         (kills > old_kills)
             .then(|| format!("service {} was killed for lack of memory; {cause}", self.setup.name))

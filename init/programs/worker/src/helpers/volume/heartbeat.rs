@@ -56,11 +56,12 @@ fn open(name: &str) -> Result<Disk> {
     let found =
         partition::named(name).and_then(|found| found.ok_or_else(|| partition::absent(name)));
     let disk = Disk::open(&found.map_err(Error::other)?.path())?;
-    match holds_only_heartbeats(&disk)? {
-        true => Ok(disk),
-        false => Err(Error::other(format!(
+    if holds_only_heartbeats(&disk)? {
+        Ok(disk)
+    } else {
+        Err(Error::other(format!(
             "{name} contains other data; erase it, or name another partition"
-        ))),
+        )))
     }
 }
 

@@ -252,9 +252,10 @@ impl Held {
 
     /// The partition, if the reservation is still this node's.
     fn check(&self, setup: &SharedSetup) -> Outcome<Partition> {
-        match insist(|| self.disk.reserve(key(setup, setup.own)))? {
-            true => Ok(self.partition.clone()),
-            false => Err("another machine has taken its disk".to_owned()),
+        if insist(|| self.disk.reserve(key(setup, setup.own)))? {
+            Ok(self.partition.clone())
+        } else {
+            Err("another machine has taken its disk".to_owned())
         }
     }
 

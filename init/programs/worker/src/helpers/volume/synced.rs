@@ -188,9 +188,10 @@ impl Synced<'_> {
         let (answer, source) = spawn::answer(Process::Sync, link)?;
         self.log_version(source);
         // A link in its place would show services another directory of this node.
-        match fs::symlink_metadata(self.home.join(CURRENT))?.is_dir() {
-            true => Ok(answer),
-            false => Err(Error::other("it has removed the directory")),
+        if fs::symlink_metadata(self.home.join(CURRENT))?.is_dir() {
+            Ok(answer)
+        } else {
+            Err(Error::other("it has removed the directory"))
         }
     }
 

@@ -292,9 +292,11 @@ impl Generator {
                 for Condition { field, is_negated, values } in &rule.conditions {
                     let name = format!("list{}", text.len());
                     let quote = if matches!(field, Field::In | Field::Out) { "\"" } else { "" };
-                    let list =
-                        Vec::from_iter(values.iter().map(|value| format!("{quote}{value}{quote}")))
-                            .join(", ");
+                    let list = values
+                        .iter()
+                        .map(|value| format!("{quote}{value}{quote}"))
+                        .collect::<Vec<_>>()
+                        .join(", ");
                     let mut value =
                         if values.len() > 1 { format!("{{ {list} }}") } else { list.clone() };
                     if matches!(field, Field::From | Field::To) && self.one_in(3) {
@@ -338,9 +340,10 @@ impl Generator {
 pub(crate) fn iptables(chains: &mut [Chain]) -> String {
     let mut text = String::new();
     for table in ["filter", "nat"] {
-        let mut own = Vec::from_iter(
-            chains.iter_mut().filter(|chain| chain.hook.map_or("filter", |hook| hook.0) == table),
-        );
+        let mut own: Vec<_> = chains
+            .iter_mut()
+            .filter(|chain| chain.hook.map_or("filter", |hook| hook.0) == table)
+            .collect();
         writeln!(text, "*{table}").expect("text");
         for chain in &own {
             let policy = chain.hook.map_or("-", |_| if chain.drops { "DROP" } else { "ACCEPT" });
@@ -377,7 +380,7 @@ pub(crate) fn iptables(chains: &mut [Chain]) -> String {
                     )
                     .expect("a known value");
                 }
-                let target = match Vec::from_iter(rule.action.split(' '))[..] {
+                let target = match rule.action.split(' ').collect::<Vec<_>>()[..] {
                     ["jump", chain] => format!("-j {chain}"),
                     ["goto", chain] => format!("-g {chain}"),
                     ["dnat", .., to] => format!("-j DNAT --to-destination {to}"),

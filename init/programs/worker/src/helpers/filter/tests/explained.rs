@@ -55,13 +55,14 @@ fn explanations_agree_with_nftables() {
     let cluster = namespaces::gateway(TABLES);
     let rules = site.load(TABLES).rules;
     let names = script::counters(&rules);
-    let measure =
-        || {
-            let counts = node.enter(read_counters).unwrap();
-            Vec::from_iter(rules.iter().zip(&names).map(|(rule, name)| {
-                if rule.chain == Chain::RawOutput { 0 } else { counts[name][0] }
-            }))
-        };
+    let measure = || {
+        let counts = node.enter(read_counters).unwrap();
+        rules
+            .iter()
+            .zip(&names)
+            .map(|(rule, name)| if rule.chain == Chain::RawOutput { 0 } else { counts[name][0] })
+            .collect::<Vec<_>>()
+    };
     let mut expected = measure();
     let mut fates = Vec::new();
     let mut identifier = 4000;
@@ -116,13 +117,12 @@ fn explanations_agree_with_nftables() {
             .iter()
             .all(|fate| fates.contains(fate))
     );
-    let met = BTreeSet::from_iter(
-        rules
-            .iter()
-            .zip(expected)
-            .filter(|(_, count)| *count > 0)
-            .map(|(rule, _)| rule.reason.as_str()),
-    );
+    let met: BTreeSet<_> = rules
+        .iter()
+        .zip(expected)
+        .filter(|(_, count)| *count > 0)
+        .map(|(rule, _)| rule.reason.as_str())
+        .collect();
     for reason in [
         "denied",
         "allowed",

@@ -29,9 +29,11 @@ fn serve(number: u8, failing: Arc<AtomicU8>) {
     let clients = listen(3306);
     let checks = listen(9200);
     std::thread::spawn(move || {
-        Vec::from_iter(
-            clients.incoming().flatten().inspect(|mut client| drop(client.write_all(&[number]))),
-        )
+        clients
+            .incoming()
+            .flatten()
+            .inspect(|mut client| drop(client.write_all(&[number])))
+            .collect::<Vec<_>>()
     });
     std::thread::spawn(move || {
         for mut check in checks.incoming().flatten() {
@@ -215,7 +217,7 @@ fn former_server_loses_its_clients_in_old_workers_and_among_backup_servers() {
 fn reload_keeps_states_and_drains_and_a_drain_needs_none() {
     let Some(mut site) = Site::start("failover = \"keep\"") else { return };
     let kept = site.client(1);
-    site.marks = Vec::from_iter(site.instance.servers.iter().take(1).map(|server| server.mark()));
+    site.marks = site.instance.servers.iter().take(1).map(|server| server.mark()).collect();
     site.fail(&[2], "MDU");
     // The new worker spreads its first checks over an hour, so only the saved state can say that the server is down.
     let path = site.home.path().join("haproxy.cfg");
@@ -238,7 +240,7 @@ fn clients_stay_on_the_backup_server_until_that_fails() {
     site.closes(&first);
     let second = site.client(2);
     site.fail(&[], "UUU");
-    let crowd = Vec::from_iter((0..20).map(|_| TcpStream::connect("127.0.2.33:3306").unwrap()));
+    let crowd: Vec<_> = (0..20).map(|_| TcpStream::connect("127.0.2.33:3306").unwrap()).collect();
     assert!(crowd.iter().all(|client| greeting(client) == 2));
     site.reload();
     site.client(2);

@@ -152,10 +152,7 @@ impl Mirror {
         if rescues {
             self.stop_resync(partition);
         } else if leaves && !only {
-            self.volume.alert(match was_alone {
-                true => "the disk with the ONLY current replica has failed: keep it, and see Repairs in docs/configure/volumes.md",
-                false => "the disk on this node has failed, and is attached again when it answers. If it does not, `kodo disk use` another one",
-            });
+            self.volume.alert(if was_alone {"the disk with the ONLY current replica has failed: keep it, and see Repairs in docs/configure/volumes.md"} else {"the disk on this node has failed, and is attached again when it answers. If it does not, `kodo disk use` another one"});
             // Only without the connection does the other disk note that this copy is outdated. If
             // this fails, the next event repeats it.
             let _ = self.drbd.disconnect(&self.setup);
@@ -205,10 +202,12 @@ impl Mirror {
         let size = partition::size(&self.drbd.device());
         // Blocks also differ for a moment when the volume grows or the connection fails.
         let compared = comparison.or(old.comparison).is_some() || old.apart_since.is_some();
-        let contested = match in_sync && connected {
-            _ if state.replica.resyncs() => false,
-            true => differing > 0 && (old.contested || compared),
-            false => old.contested,
+        let contested = if state.replica.resyncs() {
+            false
+        } else if in_sync && connected {
+            differing > 0 && (old.contested || compared)
+        } else {
+            old.contested
         };
         state.facts =
             VolumeFacts { size, resync, comparison, differing, apart_since, contested, ..old };
