@@ -24,7 +24,8 @@ pub(crate) struct Cli {
 }
 
 impl Cli {
-    /// Parses the command line. `--cluster` also replaces the default of an argument that is a cluster file.
+    /// Parses the command line. `--cluster` also replaces the default of an argument that is a
+    /// cluster file.
     pub(crate) fn from_arguments() -> Result<Cli, clap::Error> {
         let mut matches = command().try_get_matches()?;
         if let Some(file) = matches.get_one::<PathBuf>("cluster") {
@@ -60,9 +61,11 @@ pub(crate) enum Command {
     Log(log::Log),
     /// Show the last failover: its cause and each step, from the events of all nodes.
     Timeline(timeline::Timeline),
-    /// Write the status, events, kernel log, counters, drops, processes and connections of all nodes to one archive.
+    /// Write the status, events, kernel log, counters, drops, processes and connections of all
+    /// nodes to one archive.
     ///
-    /// For a bug report. It contains names and addresses, also those of clients, but no key, token, password or payload.
+    /// For a bug report. It contains names and addresses, also those of clients, but no key, token,
+    /// password or payload.
     Support(support::Support),
     /// Test the alerts by mail, webhook, syslog and SNMP.
     Alert {
@@ -157,8 +160,8 @@ pub(crate) enum Command {
     Backup(backup::Arguments),
     /// List the nodes' disks with their content and health; install on one, use one, or erase one.
     ///
-    /// Each action needs the cluster key and the disk's serial number. It first shows what is on the
-    /// disk, and asks.
+    /// Each action needs the cluster key and the disk's serial number. It first shows what is on
+    /// the disk, and asks.
     #[command(alias = "disks", after_help = disk::EXAMPLES)]
     Disk(disk::Arguments),
     /// Show the real servers of balancers and proxies; drain or enable a balancer's server.
@@ -191,10 +194,11 @@ pub(crate) enum Command {
     /// Its group keeps its node, its VIPs and its volume, and no failure is counted. A service that
     /// runs on several nodes is restarted on one after the other.
     Restart(restart::Restart),
-    /// Run a program once with a service's files, user, environment and volume, such as a migration.
+    /// Run a program once with a service's files, user, environment and volume, such as a
+    /// migration.
     ///
-    /// Input and output are streamed without a terminal, and the exit status is the program's. It also
-    /// works while the service cannot start. Needs the cluster key and an operator's token.
+    /// Input and output are streamed without a terminal, and the exit status is the program's. It
+    /// also works while the service cannot start. Needs the cluster key and an operator's token.
     Run(run::Arguments),
     /// List the scheduled jobs of the running services, with their last results and next times.
     Jobs {
@@ -207,9 +211,11 @@ pub(crate) enum Command {
     /// The nodes have that version, so this host needs only the cluster file and its key. A second
     /// rollback undoes the first. The next `kodo apply` deploys this host's files again.
     Rollback(apply::Rollback),
-    /// Break a node on purpose, to see how the cluster handles it; `drill all` tests the whole cluster.
+    /// Break a node on purpose, to see how the cluster handles it; `drill all` tests the whole
+    /// cluster.
     ///
-    /// Works only if the cluster file says `drills = true`. For a single drill, name exactly one node with --node.
+    /// Works only if the cluster file says `drills = true`. For a single drill, name exactly one
+    /// node with --node.
     Drill(drill::Arguments),
     /// Shut a node down gracefully, then power it off or reboot it.
     ///
@@ -278,10 +284,10 @@ pub(crate) enum Command {
     /// Install a new image on one node after the other, while the cluster serves.
     ///
     /// For nodes that booted from a kodo.img, or with --served over the network. Standbys go first,
-    /// unless --node gives an order. Each node receives the image in its spare slot, hands its groups over, and reboots, but only if
-    /// the other nodes can serve alone. When it has been healthy for 20 s, the image is confirmed and
-    /// the next node follows. Otherwise the node rolls back, and the update ends. To finish an
-    /// interrupted update, run the same command again.
+    /// unless --node gives an order. Each node receives the image in its spare slot, hands its
+    /// groups over, and reboots, but only if the other nodes can serve alone. When it has been
+    /// healthy for 20 s, the image is confirmed and the next node follows. Otherwise the node rolls
+    /// back, and the update ends. To finish an interrupted update, run the same command again.
     Update(update::Update),
     /// Replace the cluster key, the API's certificate authority and the witness's key, while the
     /// cluster serves.
@@ -293,8 +299,8 @@ pub(crate) enum Command {
     Rotate(Installing<rotate::Rotate>),
     /// Add a node to a running cluster, or remove its last one, without an outage.
     ///
-    /// Builds an image, and installs it on one node after the other. To finish an interrupted resize, run
-    /// the same command again. To go back, swap the two files.
+    /// Builds an image, and installs it on one node after the other. To finish an interrupted
+    /// resize, run the same command again. To go back, swap the two files.
     Resize(Installing<resize::Resize>),
     /// Store the cluster's keys in the firmware of machines.
     ///
@@ -323,10 +329,12 @@ pub(crate) enum Command {
     },
     /// Capture a node's packets for Wireshark or tcpdump, as a pcap file (pcapng).
     ///
-    /// Needs TLS and an operator's token. Name exactly one node with --node. The API's own port is left out.
+    /// Needs TLS and an operator's token. Name exactly one node with --node. The API's own port is
+    /// left out.
     #[command(after_help = capture::EXAMPLES)]
     Capture(capture::Arguments),
-    /// List sockets, balanced connections and NAT flows, and which nodes have each; or delete flows.
+    /// List sockets, balanced connections and NAT flows, and which nodes have each; or delete
+    /// flows.
     ///
     /// Like ss, `ipvsadm -Lnc` and `conntrack -L` on all nodes.
     Connections(connections::Arguments),
@@ -360,13 +368,14 @@ pub(crate) enum Command {
     /// Creates the cluster key, an operator's token (operator.token) and the other secret files
     /// beside the cluster file. If any of the files exists, nothing is written.
     Init(init::Init),
-    /// Convert the configuration of Heartbeat, Pacemaker, keepalived, LVS or Pound to a cluster file.
+    /// Convert the configuration of Heartbeat, Pacemaker, keepalived, LVS or Pound to a cluster
+    /// file.
     ///
     /// Recognises each file by its content: ha.cf, haresources, authkeys, cib.xml, crm.txt,
-    /// keepalived.conf, ldirectord.cf, lvs.cf, the output of `ipvsadm --save -n`, pound.cfg, DRBD's *.res,
-    /// haproxy.cfg, nginx.conf, unbound.conf, conntrackd.conf, nftables.conf, and the output of `iptables-save`.
-    /// Values that the old files lack are marked REPLACE. Comments at
-    /// the end list everything that was not converted, with the line and the reason.
+    /// keepalived.conf, ldirectord.cf, lvs.cf, the output of `ipvsadm --save -n`, pound.cfg, DRBD's
+    /// *.res, haproxy.cfg, nginx.conf, unbound.conf, conntrackd.conf, nftables.conf, and the output
+    /// of `iptables-save`. Values that the old files lack are marked REPLACE. Comments at the end
+    /// list everything that was not converted, with the line and the reason.
     #[command(after_help = import::EXAMPLES)]
     Import(import::Import),
     /// Test a serial link (null-modem cable) before heartbeats depend on it.

@@ -1,4 +1,5 @@
-//! Ctrl-C and SIGTERM: prints the state that the command leaves, or lets the command clean up first.
+//! Ctrl-C and SIGTERM: prints the state that the command leaves, or lets the command clean up
+//! first.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, PoisonError, mpsc};
@@ -37,7 +38,8 @@ pub(crate) fn listen() {
     });
 }
 
-/// The mask of the signals that the parent wants ignored, as a script does for a background command.
+/// The mask of the signals that the parent wants ignored, as a script does for a background
+/// command.
 fn ignored_signals() -> Option<u64> {
     let status = std::fs::read_to_string("/proc/self/status").ok()?;
     let mask = status.lines().find_map(|line| line.strip_prefix("SigIgn:"))?;
@@ -50,8 +52,8 @@ pub(crate) fn leaves(state: &'static str) {
     *STATE.lock().unwrap_or_else(PoisonError::into_inner) = state;
 }
 
-/// Returns a flag that the next signal sets, so that the command can clean up. While the flag is set,
-/// a signal ends the process.
+/// Returns a flag that the next signal sets, so that the command can clean up. While the flag is
+/// set, a signal ends the process.
 pub(crate) fn catch_interrupt() -> &'static AtomicBool {
     IS_FATAL.store(false, Ordering::Relaxed);
     &IS_FATAL

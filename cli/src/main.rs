@@ -1,8 +1,8 @@
 //! `kodo`, the command.
 //!
-//! `cli` parses the command line, and `dispatch` calls one module of `commands`. Those use `cluster` to
-//! talk to nodes, `local` for the files on this host, and `output` to print. The command decides
-//! nothing: when a node refuses, it prints the node's reason.
+//! `cli` parses the command line, and `dispatch` calls one module of `commands`. Those use
+//! `cluster` to talk to nodes, `local` for the files on this host, and `output` to print. The
+//! command decides nothing: when a node refuses, it prints the node's reason.
 
 mod cli;
 mod cluster;

@@ -513,7 +513,8 @@ fn pages_that_nobody_compares_are_not_called_the_same() {
     assert!(text.contains("The `files` of web were not compared"), "{text}");
 }
 
-/// A cluster file with this directory of files, and two nodes that have other files. node1 is active.
+/// A cluster file with this directory of files, and two nodes that have other files. node1 is
+/// active.
 fn with_site(site: &str, files: &[(&str, &[u8])], trial: &Trial) -> (PathBuf, [Node; 2]) {
     let text = example().replace("# files = \"site\"", &format!("files = {site:?}"));
     let file = written(&format!("{site}.toml"), &text);

@@ -9,7 +9,8 @@ pub(crate) const MANIFEST: &str = r#"[{"Config": "config.json", "Layers": [LAYER
 pub(crate) const CONFIG: &str = r#"{"os": "linux", "architecture": "amd64", "config": {"Cmd": ["/server"]},
     "rootfs": {"diff_ids": [LAYERS]}}"#;
 
-/// Runs `kodo` within 256 MB of data and these seconds of processor time. Returns its exit code and output.
+/// Runs `kodo` within 256 MB of data and these seconds of processor time. Returns its exit code and
+/// output.
 pub(crate) fn limited(home: &Path, seconds: u32, arguments: &str) -> (Option<i32>, String) {
     let script = format!("ulimit -d 262144; ulimit -t {seconds}; exec \"$0\" {arguments} 2>&1");
     let output = Command::new("/bin/sh")

@@ -1,6 +1,5 @@
-//! Plants a marker in every kind of secret, and looks for it in what the commands print and write, and in
-//! the roots of services. Also
-//! tests the limits for input that multiplies.
+//! Plants a marker in every kind of secret, and looks for it in what the commands print and write,
+//! and in the roots of services. Also tests the limits for input that multiplies.
 
 use std::fs;
 use std::os::unix::fs::{FileExt as _, symlink};
@@ -119,8 +118,8 @@ impl Planted {
         self.write("cluster.toml", &self.text.replace("files = \"site\"", keys));
     }
 
-    /// Builds the root of `pages` as for an image, and makes sure that no file has a marker. Returns
-    /// its paths.
+    /// Builds the root of `pages` as for an image, and makes sure that no file has a marker.
+    /// Returns its paths.
     fn root(&self) -> kodo_image::Result<Vec<String>> {
         let (plan, _) = kodo_image::plan::load(&self.home.path().join("cluster.toml"))?;
         let pages = plan.roots.iter().find(|root| root.name == "pages").unwrap();

@@ -60,7 +60,8 @@ fn kodo(directory: &Path, line: &str) -> String {
     String::from_utf8(command.output().unwrap().stderr).unwrap()
 }
 
-/// A cluster's directory whose file requires TLS. Returns that file's text and the operator's token.
+/// A cluster's directory whose file requires TLS. Returns that file's text and the operator's
+/// token.
 fn initialise(home: &Path) -> (String, String) {
     kodo(home, "init");
     kodo(home, "keygen --tls");

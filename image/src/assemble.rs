@@ -1,8 +1,8 @@
 //! Assembles the image: one initramfs for all nodes of the cluster, made of several archives. The
 //! first depends only on the kernel's version (modules and firmware). The second depends on the
-//! cluster, and the third has kodo's programs. Each of the others is the root of one service. Only the
-//! first and the third are cached in packed form, by their content, so a rebuild does not pack them
-//! again. The others may hold secrets.
+//! cluster, and the third has kodo's programs. Each of the others is the root of one service. Only
+//! the first and the third are cached in packed form, by their content, so a rebuild does not pack
+//! them again. The others may hold secrets.
 
 use std::path::{Path, PathBuf};
 
@@ -42,7 +42,8 @@ const QUICK_LEVEL: i32 = 1;
 /// Size limit of the image without kernel modules, in bytes.
 const NODE_BUDGET: u64 = 8_000_000;
 
-/// The most bytes of an initramfs that GRUB loads on a BIOS: it must fit between the kernel and 896 MiB.
+/// The most bytes of an initramfs that GRUB loads on a BIOS: it must fit between the kernel and 896
+/// MiB.
 const BIOS_LIMIT: u64 = 840_000_000;
 
 const UNPACKED: &str = "  unpacked, in the node's RAM";

@@ -1,5 +1,5 @@
-//! Compiles a root's Python sources with its own interpreter. A read-only root cannot cache bytecode,
-//! so each failover would compile the application again.
+//! Compiles a root's Python sources with its own interpreter. A read-only root cannot cache
+//! bytecode, so each failover would compile the application again.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -20,7 +20,8 @@ const LIST: &str = "/.sources";
 const TIME_LIMIT: Duration = Duration::from_secs(600);
 const OUTPUT_LIMIT: usize = 1 << 30;
 
-/// Compiles the sources of Debian's packages and of `files`. A container image stays as it was built.
+/// Compiles the sources of Debian's packages and of `files`. A container image stays as it was
+/// built.
 pub(crate) fn compile(
     built: &mut Built,
     wanted: &Wanted,

@@ -1,6 +1,6 @@
 //! The cache of downloads and unpacked kernels. It lies outside the checkout, is keyed by version,
-//! and never holds a secret of a cluster. Items appear complete, by rename, so parallel or interrupted builds
-//! leave nothing half-written.
+//! and never holds a secret of a cluster. Items appear complete, by rename, so parallel or
+//! interrupted builds leave nothing half-written.
 
 use crate::error::{Error, Result};
 use std::os::unix::fs::PermissionsExt as _;

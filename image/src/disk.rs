@@ -148,8 +148,8 @@ impl Disk {
         Ok(end)
     }
 
-    /// Writes the files that `kodo boot-server` serves: one program for UEFI; for BIOS, GRUB, a script
-    /// for iPXE, and the two files that they fetch.
+    /// Writes the files that `kodo boot-server` serves: one program for UEFI; for BIOS, GRUB, a
+    /// script for iPXE, and the two files that they fetch.
     fn write_network(
         &self,
         out: &Path,

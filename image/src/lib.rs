@@ -3,9 +3,9 @@
 //! the host and never edits its package sources. Keeps secrets out of every file except the
 //! initramfs.
 //!
-//! Order of a build: [`apt`] finds the packages, [`root`] builds the services' roots, `check` tests their
-//! configurations, [`kernel`] fetches and unpacks the package into the [`cache`], [`modules`] chooses the
-//! modules, [`program`] compiles, `assemble` packs and writes.
+//! Order of a build: [`apt`] finds the packages, [`root`] builds the services' roots, `check` tests
+//! their configurations, [`kernel`] fetches and unpacks the package into the [`cache`], [`modules`]
+//! chooses the modules, [`program`] compiles, `assemble` packs and writes.
 
 pub mod apt;
 pub mod archive;

@@ -3,8 +3,8 @@
 
 /// Bytes of one service's root. Even a node with a gigabyte of memory is large.
 pub(crate) const ROOT_BYTES: u64 = 512 << 20;
-/// Bytes of one service's `files`, of a recipe's overlay, and of a `program`. An initramfs must lie in
-/// the first 2 GB of memory.
+/// Bytes of one service's `files`, of a recipe's overlay, and of a `program`. An initramfs must lie
+/// in the first 2 GB of memory.
 pub(crate) const FILES_BYTES: u64 = 2 << 30;
 /// Lines of a `.kodoignore`.
 pub(crate) const IGNORE_LINES: usize = 1000;
@@ -19,8 +19,8 @@ pub(crate) const LAYERS: usize = 128;
 pub(crate) const JSON_BYTES: u64 = 4 << 20;
 /// Entries of a container image's own archive: a few for each layer.
 pub(crate) const ARCHIVE_ENTRIES: usize = 4096;
-/// Bytes of a container image's own archive after decompression, and of all its layers. Layers may replace files of lower
-/// layers, so it may be larger than the root.
+/// Bytes of a container image's own archive after decompression, and of all its layers. Layers may
+/// replace files of lower layers, so it may be larger than the root.
 pub(crate) const ARCHIVE_BYTES: u64 = 4 * ROOT_BYTES;
 /// Entries of all its layers together.
 pub(crate) const LAYER_ENTRIES: usize = 4 * ROOT_ENTRIES;

@@ -8,7 +8,8 @@ use crate::kernel::{self, Kernel};
 /// The file of a `kodo.img` that has its [`Minimum`], as JSON.
 pub const FILE: &str = "etc/kodo/memory";
 
-/// Lifts the limits of the root file system, which are otherwise half of the memory, and a file for each 8 kB.
+/// Lifts the limits of the root file system, which are otherwise half of the memory, and a file for
+/// each 8 kB.
 pub(crate) const PARAMETER: &str = "initramfs_options=size=0,nr_inodes=16m";
 
 /// Bytes that Debian's kernel, PID 1, its helpers and a small service use.
@@ -21,7 +22,8 @@ const UNREPORTED: u64 = 56_000_000;
 const PAGE_TABLE_PART: u64 = 64;
 /// That table and the index of the files' pages add this part to what the files need.
 const OVERHEAD_PART: u64 = 32;
-/// Bytes that the kernel keeps free for huge pages. It does so from 512 MB on, so with about these bytes of files.
+/// Bytes that the kernel keeps free for huge pages. It does so from 512 MB on, so with about these
+/// bytes of files.
 const KEPT_FREE: u64 = 80_000_000;
 const KEPT_FREE_FROM: u64 = 400_000_000;
 /// Bytes of the buffers for 32-bit devices, which a machine has from about this size on.
@@ -44,8 +46,8 @@ pub struct Minimum {
 }
 
 impl Minimum {
-    /// The minimum for these archives, which have `packed` bytes together. The kernel keeps the packed
-    /// form until it has unpacked all files.
+    /// The minimum for these archives, which have `packed` bytes together. The kernel keeps the
+    /// packed form until it has unpacked all files.
     pub(crate) fn of(
         source: &kernel::Source,
         kernel: &Kernel,

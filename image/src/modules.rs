@@ -127,7 +127,8 @@ pub(crate) struct Library {
 }
 
 /// The directory of the algorithms that soft dependencies name by an alias, such as `crc32c`. The
-/// faster variants below `arch` are left out: they fail to load on a CPU without their instructions.
+/// faster variants below `arch` are left out: they fail to load on a CPU without their
+/// instructions.
 const ALGORITHMS: &str = "kernel/crypto";
 
 impl Library {

@@ -19,7 +19,8 @@ use crate::watched::watched;
 pub enum Programs {
     /// Compile them from the checkout at this path; the node's program with this effort.
     Checkout(PathBuf, Effort),
-    /// The programs of [`NODE`] are embedded, and this process is the command. A missing one is empty.
+    /// The programs of [`NODE`] are embedded, and this process is the command. A missing one is
+    /// empty.
     Carried([&'static [u8]; NODE.len()]),
 }
 

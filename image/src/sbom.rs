@@ -1,9 +1,10 @@
 //! `sbom.spdx.json`: the image's bill of materials, as SPDX 2.3 in JSON. One package stands for the
-//! image, one for each versioned source of its files, and one for each Rust crate. Equal images give equal documents: the
-//! creation time is the epoch, and the namespace is derived from the content.
+//! image, one for each versioned source of its files, and one for each Rust crate. Equal images
+//! give equal documents: the creation time is the epoch, and the namespace is derived from the
+//! content.
 //!
-//! Unknown facts are marked as such. The licences of Debian's packages are unknown: their own licence files are not
-//! read.
+//! Unknown facts are marked as such. The licences of Debian's packages are unknown: their own
+//! licence files are not read.
 
 use crate::apt::Package;
 use crate::archive::{Node, Tree};

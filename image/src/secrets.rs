@@ -281,8 +281,8 @@ fn hex_words(content: &[u8]) -> impl Iterator<Item = &str> {
     })
 }
 
-/// The first line of data after the label of a private key (RFC 7468). Documentation and scripts that
-/// only mention the label have none.
+/// The first line of data after the label of a private key (RFC 7468). Documentation and scripts
+/// that only mention the label have none.
 fn private_key_data(text: &str) -> Option<&str> {
     let is_data = |line: &&str| {
         let base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"+/=".contains(&byte);

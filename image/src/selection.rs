@@ -1,7 +1,7 @@
 //! Lists the files of the operator's directories that a service gets, without reading them.
 //!
-//! Links are followed. Sizes are added up on the way, so too much is refused before any content is in
-//! memory. What is left out depends on paths only; the module `secrets` finds links and copies.
+//! Links are followed. Sizes are added up on the way, so too much is refused before any content is
+//! in memory. What is left out depends on paths only; the module `secrets` finds links and copies.
 
 mod own;
 
@@ -50,7 +50,8 @@ pub(crate) struct Selection {
     pub(crate) outward_links: Vec<(PathBuf, PathBuf)>,
     /// The first link without a target, which may be generated later.
     pub(crate) missing: Option<Error>,
-    /// A source contains the cluster file's directory, where operators keep more than a service needs.
+    /// A source contains the cluster file's directory, where operators keep more than a service
+    /// needs.
     pub(crate) has_cluster_file: bool,
     entries: usize,
     bytes: u64,
@@ -75,8 +76,8 @@ pub fn read_all(directory: &Path) -> Result<Vec<File>> {
 }
 
 impl Selection {
-    /// Adds the file or directory `source` as `path`, without what a service must not get. `base` is
-    /// the cluster file's directory.
+    /// Adds the file or directory `source` as `path`, without what a service must not get. `base`
+    /// is the cluster file's directory.
     pub(crate) fn add(
         &mut self,
         cluster: &Cluster,

@@ -1,5 +1,6 @@
-//! Cluster files with random features, until each pair of features has met on each suite. A file passes
-//! the test with the image's own programs, or is refused with a remedy. `KODO_SEED` gives other files.
+//! Cluster files with random features, until each pair of features has met on each suite. A file
+//! passes the test with the image's own programs, or is refused with a remedy. `KODO_SEED` gives
+//! other files.
 
 use std::collections::BTreeSet;
 use std::fmt::Write as _;

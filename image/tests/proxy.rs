@@ -212,7 +212,8 @@ fn max_body_holds_for_a_streamed_http2_upload() {
 fn tls_server_gets_the_name_that_the_client_asked_for() {
     let mut site = Site::new();
     site.certificate("shop.test");
-    // The second listener stands for a server that requires SNI, and has no certificate for other names.
+    // The second listener stands for a server that requires SNI, and has no certificate for other
+    // names.
     let rest = format!(
         "[[proxy.route]]\nserver = [{{ address = \"192.168.0.10:8443\", tls = true }}]\n\
          [[proxy]]\nname = \"inner\"\nvip = \"public\"\nport = 8443\ncertificates = [\"shop.test.pem\"]\n{}",

@@ -1,9 +1,9 @@
 //! A node's own network stack, without any I/O.
 //!
-//! Owns the heartbeat framing on Ethernet, UDP and serial lines, the announcement of virtual addresses
-//! and the search for conflicts (ARP, NDP), the pings of targets (ICMP), and the transport of
-//! questions to a witness (UDP). It works beside the kernel's IP stack and shares nothing with it,
-//! so a wrong route or packet filter cannot silence it.
+//! Owns the heartbeat framing on Ethernet, UDP and serial lines, the announcement of virtual
+//! addresses and the search for conflicts (ARP, NDP), the pings of targets (ICMP), and the
+//! transport of questions to a witness (UDP). It works beside the kernel's IP stack and shares
+//! nothing with it, so a wrong route or packet filter cannot silence it.
 //!
 //! The engine decides who holds an address and reads the heartbeats. Read first: RFC 826 and RFC
 //! 5227 (ARP), RFC 4861, RFC 4862 and RFC 9131 (NDP).

@@ -61,8 +61,8 @@ pub const PROBE_SPACING: Now = Now::from_millis(25);
 pub const PROBE_JITTER: Now = Now::from_millis(5);
 /// Time from the first probe to the result. Probing may add at most 100 ms to a takeover.
 pub const PROBE_TIME: Now = Now::from_millis(90);
-/// Time for an answer to the one question that a takeover asks although it has a valid result. A real
-/// machine binds an address sooner than its LAN answers.
+/// Time for an answer to the one question that a takeover asks although it has a valid result. A
+/// real machine binds an address sooner than its LAN answers.
 pub const LAST_QUESTION: Now = Now::from_millis(1);
 /// The most addresses of a VIP that gets that question. A longer list would delay the failover; its
 /// announcements ask too.

@@ -58,7 +58,8 @@ impl Target {
         self.schedule().map(|(due, _)| due)
     }
 
-    /// When the next request is due, and how much earlier it may go out to share the heartbeat's wake-up.
+    /// When the next request is due, and how much earlier it may go out to share the heartbeat's
+    /// wake-up.
     fn schedule(&self) -> Option<(Now, Now)> {
         let due = self.due?;
         let (until, longer) = self.calm;

@@ -1,9 +1,9 @@
 //! The netstack as one state machine for all ports and lines of a node.
 //!
-//! Owns the tables (ports, lines, VIPs, peers, targets, members) and gives each input to the entries that
-//! it concerns. Data to send is kept as flags in these entries, apart from a short queue of
-//! heartbeats. Of the events, each entry keeps at most one of a kind. So no queue can overflow, and
-//! nothing outdated is sent.
+//! Owns the tables (ports, lines, VIPs, peers, targets, members) and gives each input to the
+//! entries that it concerns. Data to send is kept as flags in these entries, apart from a short
+//! queue of heartbeats. Of the events, each entry keeps at most one of a kind. So no queue can
+//! overflow, and nothing outdated is sent.
 
 use core::net::IpAddr;
 

@@ -60,7 +60,8 @@ pub(crate) struct Installer<'a> {
     pub(crate) world: &'a mut World,
 }
 
-/// The segments of a cluster, and the switch of each. Ports that are cabled to each other have none.
+/// The segments of a cluster, and the switch of each. Ports that are cabled to each other have
+/// none.
 pub(crate) struct Network {
     segments: Vec<Segment>,
     switches: Vec<Option<SwitchId>>,

@@ -125,7 +125,8 @@ impl Host {
         if kind != Kind::Announcement {
             self.device.incoming.push_back(frame);
         }
-        // A long list of addresses must not push the neighbours in use out of smoltcp's small cache.
+        // A long list of addresses must not push the neighbours in use out of smoltcp's small
+        // cache.
         if (is_new || kind == Kind::Announcement) && self.peers.contains(&ip) {
             self.share_neighbour(ip);
         }

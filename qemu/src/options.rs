@@ -50,8 +50,8 @@ pub struct Options {
     /// Addresses at which the gateway answers pings. In a network without any of them the gateway
     /// has the first address.
     pub gateway: Vec<IpAddr>,
-    /// Port of the service behind each VIP address, in the order of `boot.json`. The client does not probe
-    /// further VIPs. The timeline shows only the results for the first VIP.
+    /// Port of the service behind each VIP address, in the order of `boot.json`. The client does
+    /// not probe further VIPs. The timeline shows only the results for the first VIP.
     pub service_ports: Vec<u16>,
     /// Whether a browser needs HTTPS for the first of them.
     pub is_https: bool,

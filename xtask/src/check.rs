@@ -12,11 +12,12 @@ use crate::{Common, Result, changes, concerns, workspace};
 
 /// Check the format, lints and tests of the changed crates
 ///
-/// Downloads no tools and boots no image, but names the long scenarios that the change concerns. Crates that only depend on the
-/// changed ones are left to `cargo xtask test`.
+/// Downloads no tools and boots no image, but names the long scenarios that the change concerns.
+/// Crates that only depend on the changed ones are left to `cargo xtask test`.
 #[derive(clap::Args)]
 pub(crate) struct Args {
-    /// Compare with this commit; by default, check the work that is not pushed, or else the last commit
+    /// Compare with this commit; by default, check the work that is not pushed, or else the last
+    /// commit
     #[arg(long, value_name = "COMMIT")]
     since: Option<String>,
 }

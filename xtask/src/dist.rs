@@ -54,7 +54,8 @@ fn git(arguments: &[&str]) -> Result<String> {
     Ok(output(Command::new("git").args(arguments).current_dir(workspace()))?.trim().to_owned())
 }
 
-/// Copies the manual's pages, and the figures, examples and recipes that they link to, in the layout that their links expect.
+/// Copies the manual's pages, and the figures, examples and recipes that they link to, in the
+/// layout that their links expect.
 fn copy_manual(to: &Path) -> Result {
     for path in git(&[
         "ls-files",

@@ -1,4 +1,5 @@
-//! What the programs behind `cargo xtask` share: the checkout, its build results, and the tools of tests.
+//! What the programs behind `cargo xtask` share: the checkout, its build results, and the tools of
+//! tests.
 
 use std::ffi::OsStr;
 use std::path::{Path, PathBuf};

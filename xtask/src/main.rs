@@ -45,7 +45,8 @@ enum Command {
     Test(test::Args),
     /// Build a Debian package of `kodo`, which builds images and runs labs without a checkout
     Package,
-    /// Write the files of a release to target/dist: archive, Debian package, container image, manual, SBOM, checksums
+    /// Write the files of a release to target/dist: archive, Debian package, container image,
+    /// manual, SBOM, checksums
     Dist,
     /// Build the manual as a website, and check its links
     Site,

@@ -23,9 +23,9 @@ use crate::{Common, Result, previous, target, workspace};
 
 /// Run the tests
 ///
-/// Without NAME, runs `cargo test` and the main scenarios on booted machines. `.ci/run` adds the other
-/// checks that a commit must pass. A run with a long part can be stopped: the next one skips what has
-/// passed on the same sources. Delete target/passed to repeat it.
+/// Without NAME, runs `cargo test` and the main scenarios on booted machines. `.ci/run` adds the
+/// other checks that a commit must pass. A run with a long part can be stopped: the next one skips
+/// what has passed on the same sources. Delete target/passed to repeat it.
 #[derive(clap::Args)]
 #[command(after_help = format!("Parts: {}", part_names()))]
 pub(crate) struct Args {
@@ -63,7 +63,8 @@ impl Args {
         self.name.iter().map(String::as_str).filter(|it| PARTS.iter().all(|part| part.name != *it))
     }
 
-    /// The parts of this shard, with their tests. All shards run the parts with scenarios, and split those.
+    /// The parts of this shard, with their tests. All shards run the parts with scenarios, and
+    /// split those.
     fn choose(&self, ignored: &[(String, String)]) -> Result<Vec<Chosen>> {
         for (test, reason) in ignored {
             if reason != HELPER && !PARTS.iter().any(|part| part.has(reason)) {

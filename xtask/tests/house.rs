@@ -319,7 +319,21 @@ fn every_file_with_code_says_what_it_owns() {
     }
 }
 
-/// The modules of `cli/src/commands` that a source file imports. `depth` is its distance from there.
+/// rustfmt leaves comments as they are. The rows of a table cannot be broken.
+#[test]
+fn comments_fit_the_line_width() {
+    for file in files("", ".rs") {
+        let text = std::fs::read_to_string(root().join(&file)).expect("source");
+        for (number, line) in (1..).zip(text.lines()) {
+            let is_prose = line.trim_start().starts_with("//") && !line.ends_with('|');
+            let fits = line.chars().count() <= 100;
+            assert!(!is_prose || fits, "{}:{number}: longer than 100 columns", file.display());
+        }
+    }
+}
+
+/// The modules of `cli/src/commands` that a source file imports. `depth` is its distance from
+/// there.
 fn imported_commands(source: &str, depth: usize) -> BTreeSet<String> {
     let code = source.split("mod tests {").next().expect("a first part");
     let parent = "super::".repeat(depth.max(1));

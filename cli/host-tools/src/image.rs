@@ -24,7 +24,8 @@ pub struct Args {
     /// --to, none]
     #[arg(long, value_name = "DIR")]
     out: Option<PathBuf>,
-    /// Write kodo.img to this disk or USB drive, after a confirmation. Partitions of volumes are kept
+    /// Write kodo.img to this disk or USB drive, after a confirmation. Partitions of volumes are
+    /// kept
     #[arg(long, value_name = "DEVICE", conflicts_with = "no_disk")]
     to: Option<PathBuf>,
     /// Do not ask before writing to the disk
@@ -206,8 +207,8 @@ fn disk(args: &Args, target: Option<&TargetDisk>, host: &Host) -> Result<Option<
     Ok(Some(Disk { keys, sizes }))
 }
 
-/// Builds an image, with progress on standard error. Other commands use this too. A `text` takes the
-/// place of the cluster file's own.
+/// Builds an image, with progress on standard error. Other commands use this too. A `text` takes
+/// the place of the cluster file's own.
 pub fn build(
     cluster: &Path,
     text: Option<String>,

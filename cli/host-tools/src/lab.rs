@@ -74,7 +74,8 @@ pub struct Machines {
     /// Memory of each machine in MB [default: 128, or more for a large image]
     #[arg(long, value_name = "MB")]
     memory: Option<u32>,
-    /// Size of each volume in MB; its file takes only what is written [default: 512, or what a drill needs]
+    /// Size of each volume in MB; its file takes only what is written [default: 512, or what a
+    /// drill needs]
     #[arg(long, value_name = "MB", value_parser = clap::value_parser!(u64).range(16..1 << 24))]
     pub volume_size: Option<u64>,
     /// NIC model: virtio, e1000 or e1000e
@@ -339,8 +340,8 @@ fn parse(path: &Path, text: &str) -> Option<Cluster> {
     Cluster::parse(&path.display().to_string(), text, &kodo_config::secrets::beside(path)).ok()
 }
 
-/// Fits the lab's gateway, servers and client to a cluster file. The build has already refused one that
-/// cannot be read.
+/// Fits the lab's gateway, servers and client to a cluster file. The build has already refused one
+/// that cannot be read.
 fn fit(options: &mut Options, path: &Path, boot: &Boot) {
     let text = kodo_config::text::read(path).unwrap_or_default();
     let Some(cluster) = parse(path, &text) else { return };

@@ -1,12 +1,13 @@
-//! Converts the files of Heartbeat, Pacemaker, keepalived, DRBD, LVS and Pound to a cluster file, and
-//! carries over those of HAProxy, nginx and Unbound.
+//! Converts the files of Heartbeat, Pacemaker, keepalived, DRBD, LVS and Pound to a cluster file,
+//! and carries over those of HAProxy, nginx and Unbound.
 //!
-//! `read` has one module for each format, and fills a `model` of the old site. `write` makes the cluster file
-//! from that, and checks that it does what the old site did. The order of the files makes no difference.
+//! `read` has one module for each format, and fills a `model` of the old site. `write` makes the
+//! cluster file from that, and checks that it does what the old site did. The order of the files
+//! makes no difference.
 //!
-//! Nothing is left out silently: each value that no reader takes becomes a [`Note`] with its line and the
-//! reason. `reasons.txt` has the reasons, by format and word. Parsers are total.
-//! This crate opens and writes no file. It runs on the operator's host, never on a node.
+//! Nothing is left out silently: each value that no reader takes becomes a [`Note`] with its line
+//! and the reason. `reasons.txt` has the reasons, by format and word. Parsers are total. This crate
+//! opens and writes no file. It runs on the operator's host, never on a node.
 
 mod model;
 mod read;
@@ -46,8 +47,8 @@ pub fn import(files: &[Source], known: &Known) -> Result<Imported, Fault> {
 }
 
 /// Like [`import`], but uses `find` to read the files that a configuration refers to, such as
-/// includes and certificates. The paths should be absolute, because the directories above a file show
-/// where the old machine's root is.
+/// includes and certificates. The paths should be absolute, because the directories above a file
+/// show where the old machine's root is.
 ///
 /// # Errors
 /// As [`import`].

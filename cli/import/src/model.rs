@@ -20,7 +20,7 @@ pub(crate) mod time;
 pub struct Source {
     /// Messages leave out the directory that all files share.
     pub path: String,
-    /// Its whole content. For a file larger than [`TEXT_MAX`](crate::TEXT_MAX), anything beyond that limit may be
-    /// cut, except the first byte.
+    /// Its whole content. For a file larger than [`TEXT_MAX`](crate::TEXT_MAX), anything beyond
+    /// that limit may be cut, except the first byte.
     pub bytes: Vec<u8>,
 }

@@ -57,7 +57,8 @@ pub(crate) fn read(files: &[Recognised<'_>], disk: Disk<'_>) -> Result<Draft, Fa
             draft.note(&Place::new(path, 1), "defaults", why);
         }
     }
-    // These come first: whether they were given decides what becomes of the resources that ran them.
+    // These come first: whether they were given decides what becomes of the resources that ran
+    // them.
     of(Some(Format::Ldirectord)).into_iter().for_each(|file| ldirectord::read(&mut draft, file));
     of(Some(Format::Ipvsadm)).into_iter().for_each(|file| ipvsadm::read(&mut draft, file));
     let mut included = pound::read(&mut draft, &of(Some(Format::Pound)), &of(None))?;
@@ -102,7 +103,8 @@ pub(crate) fn read(files: &[Recognised<'_>], disk: Disk<'_>) -> Result<Draft, Fa
     Ok(draft)
 }
 
-/// Reads the nodes, and the resources from `haresources` or the CIB. `of` returns the files of a format.
+/// Reads the nodes, and the resources from `haresources` or the CIB. `of` returns the files of a
+/// format.
 fn read_heartbeat_and_pacemaker<'a>(
     draft: &mut Draft,
     scripts: &mut Scripts,

@@ -250,7 +250,8 @@ impl Access {
         tokens.all_equal_value().ok()?
     }
 
-    /// A login without the check of the cluster's name. `authority` applies if the operator named none.
+    /// A login without the check of the cluster's name. `authority` applies if the operator named
+    /// none.
     pub(crate) fn login_or(&self, authority: Option<&Path>) -> Result<Login, Error> {
         if let Some(token) = self.lab_token() {
             // A named token is used to try its role, where it may travel in clear text.
@@ -357,8 +358,8 @@ fn api_addresses(cluster: &Cluster, node: &Node) -> Vec<Authority> {
         .collect()
 }
 
-/// Whether a value of `--node` is the name or an address of a node in this cluster. A host name gives
-/// one result for each of its addresses.
+/// Whether a value of `--node` is the name or an address of a node in this cluster. A host name
+/// gives one result for each of its addresses.
 fn matches_node(cluster: &Cluster, name: &str) -> Vec<bool> {
     if cluster.node_by_name(name).is_some() {
         return vec![true];

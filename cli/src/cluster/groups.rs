@@ -15,7 +15,8 @@ pub(crate) fn group_of<'s>(status: &'s Status, member: &str) -> Option<&'s Group
     status.groups.iter().find(|group| group.members.iter().any(|known| known.name == member))
 }
 
-/// Waits until all of a group runs on a node again. `before` is its state before its services stopped.
+/// Waits until all of a group runs on a node again. `before` is its state before its services
+/// stopped.
 pub(crate) fn await_restart(client: &Client, node: &str, before: &Group) -> Result<(), Error> {
     let name = &before.name;
     let ready = client.watch(PATIENCE, |status| {

@@ -34,8 +34,8 @@ pub(crate) fn paths(cluster: &Cluster, volume: &str, given: &[PathBuf]) -> Resul
     Paths::try_from(given.iter().map(relative).collect::<Vec<_>>()).map_err(Error::usage)
 }
 
-/// The node that has a volume mounted. While this exists, services that cannot start do not make the
-/// volume leave.
+/// The node that has a volume mounted. While this exists, services that cannot start do not make
+/// the volume leave.
 pub(crate) struct Target {
     pub(crate) client: Client,
     node: String,
@@ -87,8 +87,8 @@ impl Target {
     }
 }
 
-/// The first service with a root in the group of a volume. The file may have services that the nodes
-/// lack, as in a drill.
+/// The first service with a root in the group of a volume. The file may have services that the
+/// nodes lack, as in a drill.
 fn first_service<'c>(cluster: &'c Cluster, running: &Status, volume: &str) -> Option<&'c str> {
     let members = &groups::group_of(running, volume)?.members;
     let known = |name: &str| cluster.services.iter().find(|service| service.name == name);
@@ -103,8 +103,8 @@ pub(crate) struct Replacement<'a> {
 }
 
 impl<'a> Replacement<'a> {
-    /// Prints what will be deleted, and chooses to work in place if the `new` files do not fit beside
-    /// the old ones. Fails if they lack a path, or do not fit at all.
+    /// Prints what will be deleted, and chooses to work in place if the `new` files do not fit
+    /// beside the old ones. Fails if they lack a path, or do not fit at all.
     pub(crate) fn describe(
         target: &'a Target,
         cluster: &Cluster,

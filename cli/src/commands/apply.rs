@@ -6,7 +6,8 @@
 //! - let each node compare the file with the one that it runs
 //! - show the differences and the resulting moves, and ask
 //! - send every node the services' roots and files that it lacks, and have them tried
-//! - stage the cluster file on every node, and see that its routers accept it and its packet filter admits this host
+//! - stage the cluster file on every node, and see that its routers accept it and its packet filter
+//!   admits this host
 //! - have all nodes switch together, and wait until they have, and have stored it
 //!
 //! Decides nothing: each node checks the file itself, and the nodes agree on the instant. If any
@@ -84,8 +85,8 @@ pub(crate) struct Apply {
     /// The nodes are those of `kodo lab`: use its times.
     #[arg(long)]
     pub(crate) lab: bool,
-    /// Fail instead of warning if something is skipped: a container image or program that cannot be read,
-    /// or a test that cannot run.
+    /// Fail instead of warning if something is skipped: a container image or program that cannot be
+    /// read, or a test that cannot run.
     #[arg(long)]
     pub(crate) strict: bool,
 }

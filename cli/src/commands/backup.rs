@@ -50,10 +50,11 @@ pub(crate) enum Action {
     Verify,
     /// Replace the volume's files, or some of them, by those of a backup, and restart its services.
     Restore(restore::Arguments),
-    /// Boot the cluster file in a lab on this host with a backup's data, and run a command that checks it.
+    /// Boot the cluster file in a lab on this host with a backup's data, and run a command that
+    /// checks it.
     ///
-    /// The command gets the lab's nodes in KODO_NODE, and the address of the first VIP in KODO_VIP. Its
-    /// exit status is that of the drill. The lab's nodes reach nothing outside the lab.
+    /// The command gets the lab's nodes in KODO_NODE, and the address of the first VIP in KODO_VIP.
+    /// Its exit status is that of the drill. The lab's nodes reach nothing outside the lab.
     Drill(drill::Arguments),
 }
 

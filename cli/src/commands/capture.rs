@@ -35,7 +35,8 @@ const LARGEST_BLOCK: usize = 1 << 20;
 /// Arguments of `kodo capture`.
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
-    /// A filter expression of tcpdump, such as `host 10.1.0.21 and tcp port 80`. Needs tcpdump on this host.
+    /// A filter expression of tcpdump, such as `host 10.1.0.21 and tcp port 80`. Needs tcpdump on
+    /// this host.
     filter: Vec<String>,
     /// The node's ports, such as lan2 or crossover [default: all LAN ports]
     #[arg(short = 'i', long, value_name = "NAME", value_delimiter = ',')]

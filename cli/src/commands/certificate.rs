@@ -25,8 +25,8 @@ pub(crate) struct Arguments {
 pub(crate) enum Action {
     /// Order a new certificate with a new key now, and wait for it.
     ///
-    /// Also ends the wait after a failed order. Let's Encrypt issues five certificates a week for the
-    /// same names.
+    /// Also ends the wait after a failed order. Let's Encrypt issues five certificates a week for
+    /// the same names.
     Renew {
         /// The name of the proxy.
         proxy: String,

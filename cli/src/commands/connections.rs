@@ -59,7 +59,8 @@ struct Node {
     status: Status,
 }
 
-/// What nodes must agree on to have the same connection. `owner` is the node of one that is not replicated.
+/// What nodes must agree on to have the same connection. `owner` is the node of one that is not
+/// replicated.
 type Identity = (ConnectionKind, String, [SocketAddr; 2], [Option<SocketAddr>; 2], Option<usize>);
 
 /// A connection, as the first of its nodes has it.
@@ -70,7 +71,8 @@ struct Seen {
     details: Box<[u8]>,
 }
 
-/// The connections of all nodes, by their encoded [`Identity`]. Encoded, a million take about 130 MB.
+/// The connections of all nodes, by their encoded [`Identity`]. Encoded, a million take about
+/// 130 MB.
 #[derive(Default)]
 struct Merged(BTreeMap<Box<[u8]>, Seen>);
 

@@ -44,7 +44,8 @@ pub(crate) fn run(asked: &Diff, access: &Access) -> Result<u8, Error> {
     Ok(if differs && asked.exit_code { DIFFERENT } else { DONE })
 }
 
-/// Prints the differences, and returns whether there are any. Fails if running nodes could not switch.
+/// Prints the differences, and returns whether there are any. Fails if running nodes could not
+/// switch.
 fn of_files(old_path: &Path, new_path: &Path, asked: &Diff) -> Result<bool, Error> {
     let load = |path| {
         if asked.without_secrets {

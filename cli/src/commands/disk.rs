@@ -1,5 +1,5 @@
-//! `kodo disk`: lists the nodes' disks; installs on one, gives one to a volume, or erases one. The node
-//! decides whether that is safe.
+//! `kodo disk`: lists the nodes' disks; installs on one, gives one to a volume, or erases one. The
+//! node decides whether that is safe.
 
 mod image;
 
@@ -53,8 +53,8 @@ pub(crate) enum Action {
     },
     /// Give a volume a blank disk, or the free space of the boot disk.
     ///
-    /// A replica that the node has on another disk is retired, and the new one is copied from the other
-    /// node. So move the group to that node first.
+    /// A replica that the node has on another disk is retired, and the new one is copied from the
+    /// other node. So move the group to that node first.
     Use {
         #[command(flatten)]
         target: Target,
@@ -63,7 +63,8 @@ pub(crate) enum Action {
     },
     /// Overwrite a disk, or one partition, with zeros.
     ///
-    /// The boot disk and a replica in use are refused. The node goes on if this command is interrupted.
+    /// The boot disk and a replica in use are refused. The node goes on if this command is
+    /// interrupted.
     Erase {
         #[command(flatten)]
         target: Target,

@@ -1,4 +1,5 @@
-//! `kodo drill all`: checks that the test can run, has the steps carried out, and writes the report.
+//! `kodo drill all`: checks that the test can run, has the steps carried out, and writes the
+//! report.
 
 mod bench;
 mod by_hand;
@@ -47,9 +48,9 @@ pub(crate) struct Arguments {
 pub(crate) enum All {
     /// The acceptance test: a planned move and every drill on each node in turn.
     ///
-    /// This host probes the VIPs meanwhile, so run it in the clients' network. Each outage is printed beside
-    /// what `kodo explain timing` promises. It stops at the first failure, moves the groups back, and
-    /// writes a report with the hardware. Every node is reset three times.
+    /// This host probes the VIPs meanwhile, so run it in the clients' network. Each outage is
+    /// printed beside what `kodo explain timing` promises. It stops at the first failure, moves the
+    /// groups back, and writes a report with the hardware. Every node is reset three times.
     All(Options),
 }
 

@@ -20,7 +20,8 @@ pub(crate) enum Explain {
         #[arg(default_value = DEFAULT_FILE)]
         file: PathBuf,
     },
-    /// Which rule, NAT, balancer or proxy the first packet of a connection meets on the active node.
+    /// Which rule, NAT, balancer or proxy the first packet of a connection meets on the active
+    /// node.
     ///
     /// For example: kodo explain packet tcp 198.51.100.7 192.168.0.33:443
     Packet(packet::Arguments),

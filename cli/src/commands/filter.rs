@@ -1,4 +1,5 @@
-//! `kodo filter`: a node's rules, with their lines and counters, and the packets that they have dropped.
+//! `kodo filter`: a node's rules, with their lines and counters, and the packets that they have
+//! dropped.
 
 use kodo_api::{Filter, FilterDrop, FilterRule};
 

@@ -107,7 +107,8 @@ fn read_source(path: &Path) -> Result<Source, String> {
     let read =
         File::open(path).and_then(|file| file.take(TEXT_MAX as u64 + 1).read_to_end(&mut bytes));
     read.map_err(|error| format!("{name}: {error}; name a file that can be read"))?;
-    // The result must not depend on the working directory. The file itself may be a link of the old machine.
+    // The result must not depend on the working directory. The file itself may be a link of the old
+    // machine.
     let directory = path.parent().filter(|parent| *parent != "").unwrap_or(Path::new("."));
     let directory = fs::canonicalize(directory).map_err(|error| format!("{name}: {error}"))?;
     let path = directory.join(path.file_name().unwrap_or_default());

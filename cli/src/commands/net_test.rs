@@ -20,7 +20,8 @@ pub(crate) struct Ping {
     /// The number of requests.
     #[arg(short, long, default_value = "3", value_parser = clap::value_parser!(u16).range(1..=100))]
     count: u16,
-    /// The bytes of data in each. Requests are not fragmented, so 1472 tests an MTU of 1500 in IPv4.
+    /// The bytes of data in each. Requests are not fragmented, so 1472 tests an MTU of 1500 in
+    /// IPv4.
     #[arg(short, long, value_name = "BYTES", default_value = "56", value_parser = clap::value_parser!(u16).range(..=9000))]
     size: u16,
     /// Send from this address of the node, such as a VIP that it has.

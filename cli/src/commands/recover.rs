@@ -1,4 +1,5 @@
-//! `kodo recover`: writes an image's cluster file, and the secrets that it names, to a new directory.
+//! `kodo recover`: writes an image's cluster file, and the secrets that it names, to a new
+//! directory.
 
 use std::cell::RefCell;
 use std::fs::{self, DirBuilder};

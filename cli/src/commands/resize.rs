@@ -1,7 +1,7 @@
 //! `kodo resize`: adds or removes the last node of a running cluster.
 //!
-//! Owns the order of the steps. The files that the nodes run show which are done, so the same command
-//! finishes an interrupted one.
+//! Owns the order of the steps. The files that the nodes run show which are done, so the same
+//! command finishes an interrupted one.
 
 use std::path::{Path, PathBuf};
 use std::time::Duration;

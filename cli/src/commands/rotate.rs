@@ -59,8 +59,8 @@ pub(crate) struct Rotate {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 enum Step {
-    /// Nodes pass an update with two keys on only to who has both. So the certificates must not come
-    /// earlier, and they come no later, so that no further step can reach an impostor.
+    /// Nodes pass an update with two keys on only to who has both. So the certificates must not
+    /// come earlier, and they come no later, so that no further step can reach an impostor.
     AddKey,
     SwapKeys,
     RemoveKey,

@@ -20,7 +20,8 @@ const FAILED: u8 = 125;
 pub(crate) struct Arguments {
     /// The service's name in the cluster file.
     service: String,
-    /// The program, which is looked up in the service's PATH, and its arguments. The node logs them.
+    /// The program, which is looked up in the service's PATH, and its arguments. The node logs
+    /// them.
     #[arg(required = true, trailing_var_arg = true)]
     command: Vec<String>,
 }

@@ -53,7 +53,8 @@ pub(crate) struct Update {
     /// Send the image, with all its secrets, unencrypted to nodes that run release 0.1.0.
     #[arg(long)]
     pub(crate) allow_clear_text: bool,
-    /// Let an older image replace the versions that `kodo apply` has deployed since, if it cannot keep them.
+    /// Let an older image replace the versions that `kodo apply` has deployed since, if it cannot
+    /// keep them.
     #[arg(long)]
     pub(crate) replace_deploys: bool,
     /// Install nothing: dismiss reported rollbacks, and images that were uploaded but not booted.
@@ -161,8 +162,8 @@ pub(crate) fn in_order(asked: &Update, nodes: Vec<Authority>, login: &Login) -> 
     }
 }
 
-/// Makes the image in a node's spare slot unbootable. The first part of any upload does that, and it
-/// takes the cluster key.
+/// Makes the image in a node's spare slot unbootable. The first part of any upload does that, and
+/// it takes the cluster key.
 pub(crate) fn erase_spare_slot(client: &Client, key: &Key) -> Result<(), Error> {
     let mut page = [0; PAGE];
     Label::write(&mut page, &api::hash(0), &signer(key));
@@ -227,8 +228,8 @@ impl Upgrade<'_> {
         [warnings.clone(), replaced.unwrap_or_default(), self.overridden(peers, false)].concat()
     }
 
-    /// Says what becomes of the deployed versions, and asks before one may go backwards. The file's time
-    /// shows that an image is older than a deploy, but not the opposite: it may be a copy.
+    /// Says what becomes of the deployed versions, and asks before one may go backwards. The file's
+    /// time shows that an image is older than a deploy, but not the opposite: it may be a copy.
     fn protect_deploys(
         &self,
         asked: &Update,

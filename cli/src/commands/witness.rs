@@ -50,9 +50,9 @@ pub(crate) struct Witness {
     /// start it with a shorter time than it ran with before.
     #[arg(long, value_name = "TIME", default_value = "60s", value_parser = kodo_config::time::parse)]
     pub(crate) hold_off: std::time::Duration,
-    /// Directory in which the witness records which replicas of mirrored volumes are current. Without
-    /// it, a restart of the witness loses that. After you restore its machine from a snapshot, stop the
-    /// witness, delete the files in this directory, and start the witness.
+    /// Directory in which the witness records which replicas of mirrored volumes are current.
+    /// Without it, a restart of the witness loses that. After you restore its machine from a
+    /// snapshot, stop the witness, delete the files in this directory, and start the witness.
     #[arg(long, value_name = "DIR", env = "STATE_DIRECTORY")]
     pub(crate) state: Option<PathBuf>,
 }

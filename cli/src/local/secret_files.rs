@@ -16,8 +16,8 @@ const PATTERNS: &str = "*.key *.pem *.password *.token *.env *.community *.url *
 
 const HEADING: &str = "# kodo's secrets, and images, which contain them";
 
-/// Extends the `.gitignore` beside a file with these relative paths and the usual patterns. Returns a line
-/// for the operator.
+/// Extends the `.gitignore` beside a file with these relative paths and the usual patterns. Returns
+/// a line for the operator.
 pub(crate) fn ignore(beside: &Path, paths: &[String]) -> String {
     let own = paths.iter().filter(|path| !path.starts_with('/') && !path.starts_with("../"));
     let lines = own

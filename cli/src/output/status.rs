@@ -80,8 +80,8 @@ pub(crate) fn render_status(
     out.lines().map(|line| printable(line) + "\n").collect()
 }
 
-/// One row for each version of a service, with the nodes that have it. A brief status leaves out the
-/// services that have their image's version everywhere.
+/// One row for each version of a service, with the nodes that have it. A brief status leaves out
+/// the services that have their image's version everywhere.
 fn version_rows(status: &Status, detail: Detail) -> Vec<Vec<String>> {
     let mut services = BTreeMap::<_, BTreeMap<_, Vec<&str>>>::new();
     for node in &status.nodes {

@@ -20,11 +20,12 @@ const PROFILE: &str = "image";
 /// that parse untrusted input.
 const FLAGS: &str = "-Ctarget-feature=+crt-static";
 /// Makes the crate getrandom use the system call. By default it looks for the call with `dlsym`,
-/// which fails in a static program, and then opens `/dev/urandom`, which confined processes may not.
+/// which fails in a static program, and then opens `/dev/urandom`, which confined processes may
+/// not.
 const RANDOM: &str = "--cfg=getrandom_backend=\"linux_getrandom\"";
 
-/// Variable with the path of [`INIT`], set while a released `kodo` is compiled. If it is empty, `kodo`
-/// embeds no program. The others of [`NODE`] are taken from the same directory.
+/// Variable with the path of [`INIT`], set while a released `kodo` is compiled. If it is empty,
+/// `kodo` embeds no program. The others of [`NODE`] are taken from the same directory.
 pub const NODE_PROGRAM: &str = "KODO_NODE_PROGRAM";
 
 /// Variable that chooses [`Effort::Quick`] for images of a checkout.

@@ -8,8 +8,8 @@ use std::path::Path;
 
 use sha2::{Digest as _, Sha256};
 
-/// The files and directories of the workspace from which images are made. The command and the lab are
-/// left out, so that an edit there does not recompile the node's programs.
+/// The files and directories of the workspace from which images are made. The command and the lab
+/// are left out, so that an edit there does not recompile the node's programs.
 const SOURCES: [&str; 5] = ["Cargo.toml", "Cargo.lock", "image", "init", "netstack"];
 /// Directories in them that are not a part of the product.
 const IGNORED: [&str; 3] = ["samples", "target", "tests"];

@@ -40,7 +40,8 @@ pub struct Repository {
 }
 
 impl Repository {
-    /// The packages of a suite, or only those of a lock file. Nothing is fetched before it is needed.
+    /// The packages of a suite, or only those of a lock file. Nothing is fetched before it is
+    /// needed.
     pub fn new(cache: &Cache, suite: Option<Suite>, lock: Option<Lock>) -> Self {
         Self {
             cache: cache.clone(),

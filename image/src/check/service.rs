@@ -31,8 +31,8 @@ const HOST_NAMES: usize = 500;
 const DNS_PORT: u16 = 53;
 /// A service that runs for so long has started.
 const START: Duration = Duration::from_secs(1);
-/// Messages of a start that fails on a node too, from HAProxy, Apache and Unbound. Others may be due
-/// to this host's limits.
+/// Messages of a start that fails on a node too, from HAProxy, Apache and Unbound. Others may be
+/// due to this host's limits.
 const NEVER_STARTS: [&str; 9] = [
     "Cannot chroot",
     "Cannot set uid",
@@ -114,8 +114,8 @@ struct Subject<'a> {
 
 impl Subject<'_> {
     /// Starts the service for a moment: check commands neither drop privileges nor open all files.
-    /// Passes if it keeps running. If it exits with an error that is not in [`NEVER_STARTS`], this host
-    /// may be the cause, so the start counts as untested.
+    /// Passes if it keeps running. If it exits with an error that is not in [`NEVER_STARTS`], this
+    /// host may be the cause, so the start counts as untested.
     fn try_start(&self, command: &Command<'_>, tree: &Tree) -> Verdict {
         let Outcome { ended: Some(ended), mut output } = command.run(tree, START)? else {
             return Ok(None);
@@ -205,7 +205,8 @@ fn with_hosts(tree: &Tree, names: &BTreeSet<String>) -> Result<Tree, Failure> {
     let mut tree = tree.clone();
     if !names.is_empty() {
         let mut hosts = tree.content("etc/hosts").map(|own| own.to_vec()).unwrap_or_default();
-        // Listeners need different addresses. These are reserved for benchmarks (RFC 2544, RFC 5180).
+        // Listeners need different addresses. These are reserved for benchmarks (RFC 2544, RFC
+        // 5180).
         for (n, name) in (1u32..).zip(names) {
             let high = n / 250;
             let low = n % 250 + 1;

@@ -91,8 +91,8 @@ impl Target {
         Ok(())
     }
 
-    /// Most of the image is zeros, and reading is faster than writing, so only the parts that differ
-    /// are written.
+    /// Most of the image is zeros, and reading is faster than writing, so only the parts that
+    /// differ are written.
     fn copy(&self, source: &File, tables: &Tables, progress: &mut dyn Progress) -> io::Result<()> {
         let write_at = |at, bytes: &[u8]| {
             self.disk.write_all_at(bytes, at)?;

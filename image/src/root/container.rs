@@ -141,7 +141,8 @@ pub(super) fn looked_up(tree: &Tree, command: &str, path: &str, directory: &str)
 mod tests {
     use super::*;
 
-    /// The notes and the UID for an image with this `USER` and file, in a service with these settings.
+    /// The notes and the UID for an image with this `USER` and file, in a service with these
+    /// settings.
     fn fit(user: &str, file: &str, settings: &str) -> (Vec<String>, Option<u32>) {
         let text = include_str!("../../examples/database.toml").replace(
             "recipe = \"postgresql-volume\"\ndebian = [\"postgresql-17\"]",

@@ -70,8 +70,8 @@ pub(crate) fn of_image(tree: &Tree, text: &str) -> Result<Option<Identity>, Stri
     Ok(Some(apart(identity)))
 }
 
-/// Keeps a container's files readable for its user `text`. A container engine would make it root, or
-/// put it into root's group, and a node does neither. No other service sees these files.
+/// Keeps a container's files readable for its user `text`. A container engine would make it root,
+/// or put it into root's group, and a node does neither. No other service sees these files.
 pub(super) fn keep_access(tree: &mut Tree, text: &str) {
     let (user, group) = text.split_once(':').unwrap_or((text, ""));
     let line = passwd(tree, user);

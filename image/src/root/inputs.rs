@@ -14,8 +14,8 @@ use crate::progress::{Progress, Silent};
 use crate::secrets::Secrets;
 use crate::source::Source;
 
-/// Checks these parts of a service's root, without building it. `base` is the cluster file's directory.
-/// Returns warnings.
+/// Checks these parts of a service's root, without building it. `base` is the cluster file's
+/// directory. Returns warnings.
 pub fn check(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<String>> {
     let Some(wanted) = super::without_files(cluster, service, base) else { return Ok(Vec::new()) };
     let root = &wanted.root;

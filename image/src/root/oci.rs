@@ -451,7 +451,8 @@ impl<'a, R: Read + Seek> Archive<'a, R> {
     }
 }
 
-/// The size limit of a decompressed layer. Headers and padding add to the size that the root may have.
+/// The size limit of a decompressed layer. Headers and padding add to the size that the root may
+/// have.
 fn stream_bytes(room: &Room) -> u64 {
     room.bytes().saturating_add(limits::ROOT_BYTES)
 }

@@ -12,8 +12,8 @@ pub(super) fn home(wanted: &Wanted) -> &'static str {
     if wanted.root.writable.iter().any(|path| path == "/tmp") { "/tmp" } else { "/dev/shm" }
 }
 
-/// Adds missing entries to `/etc/hosts`, `/etc/passwd` and `/etc/group`, the cgroup controllers, and the link `/var/run`.
-/// Files from the overlay `own` are left unchanged.
+/// Adds missing entries to `/etc/hosts`, `/etc/passwd` and `/etc/group`, the cgroup controllers,
+/// and the link `/var/run`. Files from the overlay `own` are left unchanged.
 pub(super) fn complete(
     tree: &mut Tree,
     own: &Tree,

@@ -56,7 +56,8 @@ const OUTPUT: [&str; 10] = [
 pub(super) struct Own {
     /// Without links in their directories.
     paths: BTreeSet<PathBuf>,
-    /// The directories of cluster files that the source contains. They have more than a service's files.
+    /// The directories of cluster files that the source contains. They have more than a service's
+    /// files.
     clusters: Vec<PathBuf>,
     /// The source, if it contains the service's own cluster file.
     project: Option<PathBuf>,

@@ -64,8 +64,8 @@ impl Drop for Database {
     }
 }
 
-/// Writes through one connection, until that ends or has been used so often. Each row has the time at
-/// which it was sent, by a clock that all clients share.
+/// Writes through one connection, until that ends or has been used so often. Each row has the time
+/// at which it was sent, by a clock that all clients share.
 fn write(site: &Site, uses: usize, clock: &AtomicU64, is_over: &AtomicBool) {
     let mut client = client(&format!("{}10", site.net), 8000).spawn().unwrap();
     let mut input = client.stdin.take().unwrap();

@@ -1,7 +1,7 @@
 //! Adds the lab's own hosts to each switch: a gateway, a client and an observer.
 //!
-//! Owns their tasks: routing and DHCP for the gateways, requests and loopback ports for the clients,
-//! and the census for the observers.
+//! Owns their tasks: routing and DHCP for the gateways, requests and loopback ports for the
+//! clients, and the census for the observers.
 
 use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};

@@ -45,8 +45,8 @@ impl Script {
         Ok(Self { lines, name })
     }
 
-    /// Runs the script until it or the session ends. `report` gets each line before it runs, and then
-    /// its output. The error names the first command that failed, and its line.
+    /// Runs the script until it or the session ends. `report` gets each line before it runs, and
+    /// then its output. The error names the first command that failed, and its line.
     pub(crate) fn run(&self, session: &Session, report: &mut dyn FnMut(&str)) -> Result<()> {
         for (number, line, command) in &self.lines {
             let fail = |why: String| Error::Command(format!("{}:{number}: {why}", self.name));

@@ -1,4 +1,5 @@
-//! A real server behind a balancer or proxy: a host that serves HTTP and FTP, and answers datagrams.
+//! A real server behind a balancer or proxy: a host that serves HTTP and FTP, and answers
+//! datagrams.
 //!
 //! Owns its connections, and what a Linux server is configured with: a default gateway, and VIPs
 //! that it accepts, also from a tunnel, without answering ARP for them.

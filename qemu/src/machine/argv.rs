@@ -60,7 +60,8 @@ pub enum Watchdog {
     Ipmi,
     /// No device. The kernel uses its software watchdog.
     Missing,
-    /// The chipset's timer, disabled by its strap: the driver finds it, but it never resets the machine.
+    /// The chipset's timer, disabled by its strap: the driver finds it, but it never resets the
+    /// machine.
     Disabled,
 }
 
@@ -178,7 +179,8 @@ pub(crate) fn arguments(ends: &MachineEnds, options: &Options) -> Vec<String> {
     args
 }
 
-/// A SCSI controller with the disks that are plugged in. Only a machine with volumes always has one.
+/// A SCSI controller with the disks that are plugged in. Only a machine with volumes always has
+/// one.
 pub(crate) fn bays(ends: &MachineEnds, plugged: &BTreeMap<String, PathBuf>) -> Vec<String> {
     let mut args = Vec::new();
     if !ends.boot.volumes.is_empty() || !plugged.is_empty() {

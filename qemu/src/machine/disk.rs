@@ -18,7 +18,8 @@ const KIND: [u8; 16] = [
     0xaf, 0x3d, 0xc6, 0x0f, 0x83, 0x84, 0x72, 0x47, 0x8e, 0x79, 0x3d, 0x69, 0xd8, 0x47, 0x7d, 0xe4,
 ];
 
-/// Creates a disk with these partitions, each with its size in MiB. The file takes only what is written.
+/// Creates a disk with these partitions, each with its size in MiB. The file takes only what is
+/// written.
 pub fn make(path: &Path, partitions: &[(&str, u64)]) -> Result<()> {
     let what = format!("cannot make the disk {}", path.display());
     let mut options = File::options();

@@ -1,7 +1,8 @@
 //! Recognises the firmware's own reset, which follows each reset of a machine. Both count as one.
 //!
-//! The firmware's reset comes after very little work. Elapsed time alone does not show that, because
-//! a busy host may stall QEMU in between. Nor does processor time, because the lab may read it late.
+//! The firmware's reset comes after very little work. Elapsed time alone does not show that,
+//! because a busy host may stall QEMU in between. Nor does processor time, because the lab may read
+//! it late.
 
 use std::time::Duration;
 

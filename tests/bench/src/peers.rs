@@ -279,8 +279,8 @@ fn answered_by(lab: &Lab, is_it: impl Fn(&str) -> bool) -> String {
     node.unwrap_or_else(|error| panic!("{error}")).to_string()
 }
 
-/// Waits until the VIP has had the same owner for a while from now on. keepalived sometimes moves it
-/// when a cable is put back, and a node is busy after its repair.
+/// Waits until the VIP has had the same owner for a while from now on. keepalived sometimes moves
+/// it when a cable is put back, and a node is busy after its repair.
 fn steady(lab: &Lab) {
     let begun = lab.now();
     let settled = |lab: &Lab| {

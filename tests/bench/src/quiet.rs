@@ -1,5 +1,5 @@
-//! Watches healthy pairs for false alarms, to find out how short timeouts can be. One timing profile
-//! runs at a time, the fastest first: side by side they would fill a small host.
+//! Watches healthy pairs for false alarms, to find out how short timeouts can be. One timing
+//! profile runs at a time, the fastest first: side by side they would fill a small host.
 
 use std::fmt;
 use std::time::{Duration, Instant};

@@ -23,8 +23,8 @@ const COMMANDS: [&str; 7] = [
     "standby node1",
 ];
 const SECTOR: u64 = 512;
-/// The partition tables begin here, and a slot's label ends with its first sector. Debian's boot code
-/// and kernel are left out.
+/// The partition tables begin here, and a slot's label ends with its first sector. Debian's boot
+/// code and kernel are left out.
 const AFTER_BOOT_CODE: u64 = 440;
 
 fn main() {

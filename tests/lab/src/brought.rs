@@ -119,8 +119,8 @@ pub fn container(dir: &Path) {
     save(dir);
 }
 
-/// Builds a container image that runs a shell script as `101:0` in `/srv/notes`. Only root's group may
-/// read `/etc/for-root-group`.
+/// Builds a container image that runs a shell script as `101:0` in `/srv/notes`. Only root's group
+/// may read `/etc/for-root-group`.
 pub fn shell_container(dir: &Path, script: &str) -> PathBuf {
     let (_, shell) = build(&pair_with(dir, "whole_packages = [\"dash\"]\ncommand = \"/bin/sh\"\n"));
     let root = dir.join("shell");

@@ -1,5 +1,6 @@
-//! Management controllers that switch the lab's machines: `ipmi_sim` for the first node, and a Redfish
-//! endpoint for the second. Both are hosts on the LAN, with the cables `lan-ipmi` and `lan-redfish`.
+//! Management controllers that switch the lab's machines: `ipmi_sim` for the first node, and a
+//! Redfish endpoint for the second. Both are hosts on the LAN, with the cables `lan-ipmi` and
+//! `lan-redfish`.
 
 use std::io::{BufRead as _, BufReader, Result, Write as _};
 use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream, UdpSocket};

@@ -1,7 +1,8 @@
 //! The BMC inside a machine: OpenIPMI's simulator, behind QEMU's `ipmi-bmc-extern`.
 //!
-//! The simulator answers all commands, but cannot restart a countdown that runs. So a relay between the two keeps
-//! that countdown, by the settings that the node sends and the feedings that the simulator accepts.
+//! The simulator answers all commands, but cannot restart a countdown that runs. So a relay between
+//! the two keeps that countdown, by the settings that the node sends and the feedings that the
+//! simulator accepts.
 
 use std::io::{ErrorKind, Read as _, Result, Write as _};
 use std::net::{Ipv4Addr, TcpListener, TcpStream};

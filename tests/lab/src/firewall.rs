@@ -75,7 +75,8 @@ impl Probe {
     }
 }
 
-/// Lets a host record the packets that get to this hook, and drop them. Earlier records are removed.
+/// Lets a host record the packets that get to this hook, and drop them. Earlier records are
+/// removed.
 pub fn record(host: &Host, hook: &str) {
     host.feed(
         "nft -f -",
@@ -135,8 +136,8 @@ pub struct Bench {
 }
 
 impl Bench {
-    /// Each LAN is given by the addresses of the router and those of its host, all with a prefix of 24.
-    /// The first host is the router's default gateway.
+    /// Each LAN is given by the addresses of the router and those of its host, all with a prefix
+    /// of 24. The first host is the router's default gateway.
     pub fn new(lans: &[(&[&str], &[&str])]) -> Bench {
         let router = Host::alone();
         let mut hosts = Vec::new();
@@ -157,7 +158,8 @@ impl Bench {
         Bench { router, hosts }
     }
 
-    /// Loads rules with this command, and returns what becomes of the packets. The router is the last host.
+    /// Loads rules with this command, and returns what becomes of the packets. The router is the
+    /// last host.
     pub fn try_rules(
         &self,
         command: &str,

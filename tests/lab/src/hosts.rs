@@ -1,7 +1,7 @@
 //! Real Linux hosts on the lab's switches: each is a network namespace behind a TAP device.
 //!
-//! Owns the namespace, and the threads that copy frames between its NIC and its cable. A host shares
-//! files and processes with the scenario. It reaches nothing but its switch.
+//! Owns the namespace, and the threads that copy frames between its NIC and its cable. A host
+//! shares files and processes with the scenario. It reaches nothing but its switch.
 
 use std::fs::File;
 use std::io::{BufReader, Read, Write};

@@ -142,8 +142,8 @@ pub struct Crowd {
 }
 
 impl Crowd {
-    /// Opens connections at 100 a second. Each sends the request, which may be incomplete, and reads
-    /// half a kilobyte a second. One that the server closes is replaced.
+    /// Opens connections at 100 a second. Each sends the request, which may be incomplete, and
+    /// reads half a kilobyte a second. One that the server closes is replaced.
     pub fn start(client: &Host, to: SocketAddr, count: usize, request: &'static [u8]) -> Crowd {
         allow_many_sockets();
         let new = move || (dial(to, Some(4096)), false, Instant::now() + 4 * STEP);
@@ -261,7 +261,8 @@ impl Flood {
         }
     }
 
-    /// Sends so many packets as fast as the node that answers `pace` takes them, on a host of any speed.
+    /// Sends so many packets as fast as the node that answers `pace` takes them, on a host of any
+    /// speed.
     pub fn fill(&mut self, count: u32, pace: &Pings) {
         const BURST: u32 = 100;
         for _ in 0..count.div_ceil(BURST) {

@@ -1,6 +1,7 @@
 //! Notices when the host itself stands still, as a virtual machine does now and then.
 //!
-//! All nodes stand still with it. With the times for real machines, their leases then expire, as they must.
+//! All nodes stand still with it. With the times for real machines, their leases then expire, as
+//! they must.
 
 use std::ops::Range;
 use std::sync::mpsc::{self, Receiver};

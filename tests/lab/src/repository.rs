@@ -1,4 +1,5 @@
-//! Debian's restic-rest-server on a host of the LAN, with TLS and a login, and Debian's restic beside it.
+//! Debian's restic-rest-server on a host of the LAN, with TLS and a login, and Debian's restic
+//! beside it.
 
 use std::fs;
 use std::net::TcpStream;

@@ -73,7 +73,8 @@ impl Router {
         self.host.ip(&format!("neighbour add proxy {VIP} dev eth1"));
     }
 
-    /// Starts FRR with every node's addresses on its first LAN as neighbours, and more lines about them.
+    /// Starts FRR with every node's addresses on its first LAN as neighbours, and more lines about
+    /// them.
     pub fn start(&mut self, lab: &Lab, more: &str) {
         let nodes =
             lab.boot().nodes.values().flat_map(|node| node.ports().swap_remove(0).addresses);
@@ -101,7 +102,8 @@ impl Router {
         }
     }
 
-    /// Starts BIRD instead, with ECMP by addresses and ports, and with these settings for each session.
+    /// Starts BIRD instead, with ECMP by addresses and ports, and with these settings for each
+    /// session.
     pub fn start_bird(&mut self, lab: &Lab, settings: &str) {
         self.host.sysctl("ipv4/fib_multipath_hash_policy", "1");
         let mut text = "router id 192.168.0.254; protocol device { } protocol bfd { }\n\

@@ -1,5 +1,5 @@
-//! Lets a scenario stop a real server or make it spin (`sabotage.c`), and send signals to a node's own
-//! processes (`signaller.c`).
+//! Lets a scenario stop a real server or make it spin (`sabotage.c`), and send signals to a node's
+//! own processes (`signaller.c`).
 
 use std::process::Command;
 

@@ -18,7 +18,8 @@ const SOON: Duration = Duration::from_secs(180);
 pub struct Scripted(Lab);
 
 impl Scripted {
-    /// Boots one machine without cables, with these modules loaded, and waits for the end of the script.
+    /// Boots one machine without cables, with these modules loaded, and waits for the end of the
+    /// script.
     pub fn start(
         cluster: Cluster,
         modules: &str,

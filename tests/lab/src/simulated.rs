@@ -7,8 +7,9 @@
 //!
 //! Placement does not decide about votes, leases and pauses. A node that is cut off is simulated as
 //! a failed node for the others, and as a node that gives up its groups for itself
-//! ([`Way::CutOff`]). Where docs/internals/partitions.md leaves the outcome to a race (a gap, a witness that
-//! both sides reach), any of the possible outcomes is right ([`Story::simulate_one_of`]).
+//! ([`Way::CutOff`]). Where docs/internals/partitions.md leaves the outcome to a race (a gap, a
+//! witness that both sides reach), any of the possible outcomes is right
+//! ([`Story::simulate_one_of`]).
 //!
 //! Two cases are not compared. A cold cluster has no earlier state from which to simulate. This
 //! concerns every scenario until it has settled, and all of `duplicate_address`.

@@ -5,8 +5,8 @@ use std::process::Command;
 
 use crate::image::{Cluster, command, workspace};
 
-/// Runs `kodo import` on a copy of a site, and fills in the MAC addresses and the token. Returns the
-/// cluster, and the new place of the server's configuration.
+/// Runs `kodo import` on a copy of a site, and fills in the MAC addresses and the token. Returns
+/// the cluster, and the new place of the server's configuration.
 pub fn import(program: &str, configuration: &str) -> (Cluster, PathBuf) {
     let home = workspace().join(format!("target/lab/site-{program}"));
     let _ = std::fs::remove_dir_all(&home);

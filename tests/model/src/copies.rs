@@ -1,8 +1,8 @@
 //! A disk that the first two nodes mirror, and the promises about its data.
 //!
 //! Owns both copies and the connection between their kernels, which notice and finish everything at
-//! the next tick. A copy that accepts writes gets one after every event. What counts is only whether
-//! a copy has every acknowledged write.
+//! the next tick. A copy that accepts writes gets one after every event. What counts is only
+//! whether a copy has every acknowledged write.
 
 use kodo_engine::surface::{CopyState, CopyStatus};
 

@@ -374,8 +374,8 @@ fn picture(node: &Node) -> impl std::hash::Hash + use<> {
 }
 
 /// All running nodes are in one view, and one of them runs the group. Without faults it must be the
-/// preferred node, except after a planned move, or where damping after a move for reachability delays the failback for
-/// longer than a search can wait.
+/// preferred node, except after a planned move, or where damping after a move for reachability
+/// delays the failback for longer than a search can wait.
 fn is_calm(nodes: &[Node], mended: bool, setting: &Setting) -> bool {
     let running = || nodes.iter().filter(|node| node.runs());
     let view = |node: &Node| node.brain.as_ref().and_then(|brain| brain.engine.view());

@@ -1,7 +1,8 @@
-//! A pair with a ping group gains or loses a third node: the operator's steps, and the nodes' disks.
+//! A pair with a ping group gains or loses a third node: the operator's steps, and the nodes'
+//! disks.
 //!
-//! The operator acts at the beginning of a tick, by what the nodes run, and so repeats what a fault undid.
-//! Reboots are hard resets, and a removed machine stays switched on.
+//! The operator acts at the beginning of a tick, by what the nodes run, and so repeats what a fault
+//! undid. Reboots are hard resets, and a removed machine stays switched on.
 
 use kodo_engine::config::{Config, SplitBrain};
 use kodo_engine::surface::Command;

@@ -49,8 +49,8 @@ impl Searched {
         }
     }
 
-    /// Makes a move, and adds it to a history. After a tick, it goes on while the environment has no
-    /// choice, so that the engines are neither copied nor hashed in between.
+    /// Makes a move, and adds it to a history. After a tick, it goes on while the environment has
+    /// no choice, so that the engines are neither copied nor hashed in between.
     fn advance(&self, mut state: State, step: Move, history: &mut Vec<Move>) -> State {
         if step != Move::Tick {
             history.push(step);

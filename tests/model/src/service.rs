@@ -1,4 +1,5 @@
-//! A service that stays for its last clients after a planned move, and is kept if its group returns.
+//! A service that stays for its last clients after a planned move, and is kept if its group
+//! returns.
 
 use kodo_engine::surface::Reason;
 

@@ -226,8 +226,8 @@ impl Site {
         self.start(123, command)
     }
 
-    /// The site's own copy of a daemon. The AppArmor profile of the installed one allows only the files
-    /// of the host's service.
+    /// The site's own copy of a daemon. The AppArmor profile of the installed one allows only the
+    /// files of the host's service.
     fn copy_of(&self, daemon: &str) -> Command {
         let copy = self.path().join(daemon);
         if !copy.exists() {

@@ -275,7 +275,8 @@ impl Checks {
         self.declared_dead.0 != 0
     }
 
-    /// Records whether the nodes that were declared dead are back. After `settled` they count again.
+    /// Records whether the nodes that were declared dead are back. After `settled` they count
+    /// again.
     pub(crate) fn readmitted(&mut self, now: At, are_back: bool, settled: Duration) {
         self.back_since = are_back.then(|| self.back_since.unwrap_or(now));
         if self.back_since.is_some_and(|since| now >= since + settled) {

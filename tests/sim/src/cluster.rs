@@ -323,7 +323,8 @@ impl std::fmt::Display for Group<'_> {
             None if plan.auto_failback => "auto",
             None => "manual",
         };
-        // The simulated kernels know a VIP by its number, so the client's packets keep the usual address.
+        // The simulated kernels know a VIP by its number, so the client's packets keep the usual
+        // address.
         let address = match (plan.router.filter(|_| group == 0), file) {
             (Some(_), File::Grown) => "\"203.0.113.1-203.0.113.2/32\"\nrouted = true".to_owned(),
             (Some(_), _) => "\"203.0.113.1/32\"\nrouted = true".to_owned(),

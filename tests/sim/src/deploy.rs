@@ -1,7 +1,8 @@
 //! A deploy: `kodo apply`, and what the helpers do for the node's trial.
 //!
-//! The command tries the update on one node after another, and then activates it. A node stores it at once,
-//! and one that has missed it gets it from another. Versions are `false` for the old one and `true` for the new.
+//! The command tries the update on one node after another, and then activates it. A node stores it
+//! at once, and one that has missed it gets it from another. Versions are `false` for the old one
+//! and `true` for the new.
 
 use core::time::Duration;
 

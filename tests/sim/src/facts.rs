@@ -20,9 +20,11 @@ pub const NOTICED: Duration = Duration::from_millis(350);
 pub struct Facts {
     /// When a machine bound the VIP of a group on the second LAN.
     pub(crate) inside: Vec<(At, usize, usize)>,
-    /// When the router gained or lost a machine's route: to the first group's VIP (0), or the active-active one (1).
+    /// When the router gained or lost a machine's route: to the first group's VIP (0), or the
+    /// active-active one (1).
     pub(crate) routes: Vec<RouteChange>,
-    /// When the router had no route to the first group's VIP, and when a client of the active-active VIP failed.
+    /// When the router had no route to the first group's VIP, and when a client of the
+    /// active-active VIP failed.
     pub(crate) unrouted: Vec<At>,
     pub(crate) shared_failures: Vec<At>,
     /// When a machine reset the connections of the first group's VIP.

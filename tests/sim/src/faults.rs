@@ -101,8 +101,9 @@ impl World {
         }
     }
 
-    /// Whether a request would declare a running node of a cluster with a volume dead. The command asks
-    /// whether the silent nodes are off, and with data at stake the operator answers truthfully.
+    /// Whether a request would declare a running node of a cluster with a volume dead. The command
+    /// asks whether the silent nodes are off, and with data at stake the operator answers
+    /// truthfully.
     pub(crate) fn would_risk_data(&self, id: usize, request: &Request) -> bool {
         let Some(node) = &self.machines[id].node else { return false };
         let is_silent = |other: NodeId| node.engine().role_of(other).is_none();

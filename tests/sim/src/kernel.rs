@@ -27,7 +27,8 @@ pub(crate) struct Kernel {
     pub(crate) bound: Vec<bool>,
     /// The same, without VIPs that stay only for old connections.
     pub(crate) held: Vec<bool>,
-    /// By group: whether its VIP on the second LAN is bound. With a router, the first is the active-active VIP.
+    /// By group: whether its VIP on the second LAN is bound. With a router, the first is the
+    /// active-active VIP.
     pub(crate) inside: Vec<bool>,
     /// By VIP. The VIPs on the second LAN come last.
     pub(crate) gates: Vec<Gate>,

@@ -70,13 +70,15 @@ enum DrbdRole {
 /// One machine's copy.
 #[derive(Clone, Copy, Debug, Default)]
 struct Copy {
-    /// On disk: the mark, the newest acknowledged write that it has, and the generation of its data.
+    /// On disk: the mark, the newest acknowledged write that it has, and the generation of its
+    /// data.
     mark: Mark,
     newest: u64,
     data_id: u32,
     /// The other disk has failed, or this copy has written alone, since they were last in sync.
     is_ahead: bool,
-    /// Both copies were in sync for the stated time, and no exception of promise 16 has occurred since.
+    /// Both copies were in sync for the stated time, and no exception of promise 16 has occurred
+    /// since.
     is_named: bool,
     /// Since when its disk stalls.
     stalled_since: Option<At>,
@@ -279,7 +281,8 @@ impl World {
         copy.and_then(|copy| copy.told).is_some_and(|told| told.state == CopyState::Unsure)
     }
 
-    /// Whether the requests of a machine's volume wait, so that its service can neither answer nor end.
+    /// Whether the requests of a machine's volume wait, so that its service can neither answer nor
+    /// end.
     pub(crate) fn is_blocked(&self, id: usize) -> bool {
         let copy = self.mirror.as_ref().and_then(|mirror| mirror.copies.get(id));
         copy.is_some_and(|copy| {

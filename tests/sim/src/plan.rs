@@ -167,7 +167,8 @@ pub struct ClusterPlan {
     /// The first group's VIP is routed, and the agents' group has an active-active one.
     #[serde(default)]
     pub router: Option<RouterPlan>,
-    /// The first group and the agents' group have real servers, with this `fall` in their health checks.
+    /// The first group and the agents' group have real servers, with this `fall` in their health
+    /// checks.
     #[serde(default)]
     pub servers: Option<u8>,
     /// The first group's VIP has a balancer.

@@ -1,7 +1,7 @@
 //! The router of routed VIPs, and each machine's BGP speaker.
 //!
-//! Owns the router's table. Updates arrive late, some only after a repetition, and never out of order. A
-//! session ends when BFD has been silent for three intervals.
+//! Owns the router's table. Updates arrive late, some only after a repetition, and never out of
+//! order. A session ends when BFD has been silent for three intervals.
 
 use core::time::Duration;
 

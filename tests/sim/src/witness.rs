@@ -1,8 +1,8 @@
 //! The witness's host on the LAN. It runs the shipped witness code with its own clock and its own
 //! faults.
 //!
-//! The host answers for its address, judges questions, and forgets its votes when it restarts. It may
-//! have a disk for the records of volumes.
+//! The host answers for its address, judges questions, and forgets its votes when it restarts. It
+//! may have a disk for the records of volumes.
 
 use core::time::Duration;
 use std::rc::Rc;

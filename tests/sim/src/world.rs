@@ -279,7 +279,8 @@ impl World {
         self.queue.after(LOOK, Event::Look);
     }
 
-    /// Does what the manual advises for a refusal that lasts. Smaller clusters must end it by themselves.
+    /// Does what the manual advises for a refusal that lasts. Smaller clusters must end it by
+    /// themselves.
     fn reboot_refused(&mut self) {
         let nodes = self.plan.cluster.nodes;
         let lasts =

@@ -92,7 +92,8 @@ pub fn serve(mut answer: impl FnMut(Request) -> Option<Response> + Send + 'stati
     address
 }
 
-/// The same for the API of a node without TLS, which refuses the client's query whether it requires that.
+/// The same for the API of a node without TLS, which refuses the client's query whether it requires
+/// that.
 pub fn node(mut answer: impl FnMut(Request) -> Option<Response> + Send + 'static) -> String {
     let refusal = || Some(Response::new(405, ""));
     serve(move |request| if request.method == "OPTIONS" { refusal() } else { answer(request) })

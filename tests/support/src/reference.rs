@@ -1,4 +1,5 @@
-//! Keeps the generated pages in `docs/reference` current. Each comes from a test beside its subject.
+//! Keeps the generated pages in `docs/reference` current. Each comes from a test beside its
+//! subject.
 
 use std::fs;
 use std::path::Path;

@@ -93,7 +93,8 @@ enum What {
         #[arg(long, default_value = "100")]
         heartbeat: u64,
     },
-    /// Instructions of an idle node and of a connection beside keepalived, by process and function; needs root and wrk
+    /// Instructions of an idle node and of a connection beside keepalived, by process and function;
+    /// needs root and wrk
     Cost {
         /// Rounds, each with all products
         #[arg(long, default_value_t = 1)]
@@ -126,7 +127,8 @@ enum What {
         #[arg(long, value_delimiter = ',', value_parser = bench::CLUSTERS, default_values = bench::CLUSTERS)]
         sides: Vec<String>,
     },
-    /// Instructions for each MB of a deploy, an export and an update, beside tar over ssh; needs root and ssh
+    /// Instructions for each MB of a deploy, an export and an update, beside tar over ssh; needs
+    /// root and ssh
     Transfer,
     /// Cost of a mirrored volume: writes, takeover, resync, and the stall when the standby dies
     Volumes {
@@ -167,12 +169,13 @@ enum What {
         #[arg(long, default_value_t = 1_000)]
         times: usize,
     },
-    /// Cost of a heartbeat for the engine, a whole node, the network and a serial line, by number of nodes
+    /// Cost of a heartbeat for the engine, a whole node, the network and a serial line, by number
+    /// of nodes
     Engine,
 }
 
-/// Builds the example's image. Later builds of variants then find fresh package lists and an unpacked
-/// kernel, and no compiler runs beside machines.
+/// Builds the example's image. Later builds of variants then find fresh package lists and an
+/// unpacked kernel, and no compiler runs beside machines.
 fn prepare(common: Common, needs: &[Need]) -> Result {
     let out = workspace().join("target/lab/example");
     let host = Host::new(!common.no_install);

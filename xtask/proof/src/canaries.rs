@@ -71,7 +71,8 @@ pub(crate) fn run(hunter: Hunter, names: &[String], jobs: usize) -> Result {
     }
 }
 
-/// Reads the patches. Above its first hunk, each has `Rule:`, and `Model:` or `Killed by:` with `Within:`.
+/// Reads the patches. Above its first hunk, each has `Rule:`, and `Model:` or `Killed by:` with
+/// `Within:`.
 fn read(directory: &Path) -> Result<Vec<Canary>> {
     let mut canaries = Vec::new();
     for entry in std::fs::read_dir(directory)? {

@@ -240,7 +240,8 @@ fn in_thread<T: Send>(work: impl FnOnce() -> T + Send) -> Result<T> {
     })
 }
 
-/// A first seed that differs for each `KODO_SEED`, or else for each commit, and is far from the others.
+/// A first seed that differs for each `KODO_SEED`, or else for each commit, and is far from the
+/// others.
 fn fresh_seed() -> Option<u64> {
     let number = match std::env::var("KODO_SEED") {
         Ok(seed) => seed.parse(),

@@ -1,4 +1,5 @@
-//! The container image: Debian 13 with the package, QEMU and what `kodo image` runs, as an OCI archive.
+//! The container image: Debian 13 with the package, QEMU and what `kodo image` runs, as an OCI
+//! archive.
 
 use std::path::Path;
 use std::process::Command;
@@ -10,7 +11,8 @@ use crate::{Common, Result};
 
 const PACKAGES: &str =
     "ca-certificates,debian-archive-keyring,grub-common,openssl,ovmf,qemu-system-x86,sbsigntool";
-/// The user's own directory is mounted here. The cache lies in it, so that it outlasts the container.
+/// The user's own directory is mounted here. The cache lies in it, so that it outlasts the
+/// container.
 const CONFIGURATION: [&str; 5] = [
     "--config.entrypoint=/usr/bin/kodo",
     "--config.workingdir=/cluster",

@@ -1,4 +1,5 @@
-//! The Debian package: the command, its man pages and completions, the manual, and the witness's unit.
+//! The Debian package: the command, its man pages and completions, the manual, and the witness's
+//! unit.
 
 use std::fs;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! The parts and scenarios that have passed on the present sources, so that a long run can be continued.
+//! The parts and scenarios that have passed on the present sources, so that a long run can be
+//! continued.
 
 use std::fs::{self, File};
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};

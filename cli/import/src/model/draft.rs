@@ -282,8 +282,8 @@ impl Draft {
         self.say(super::reasons::weight(why), place, what, why);
     }
 
-    /// Reports a value that no reader has taken, with the reason that `reasons.txt` has for its keyword.
-    /// `sections` are those around it, the innermost last.
+    /// Reports a value that no reader has taken, with the reason that `reasons.txt` has for its
+    /// keyword. `sections` are those around it, the innermost last.
     pub(crate) fn unused(&mut self, place: &Place, what: &str, sections: &[&str], keyword: &str) {
         let find = |word| sections.iter().rev().find_map(|section| reason(section, word));
         self.note(place, what, find(keyword).or_else(|| find("*")).unwrap_or(NO_EQUIVALENT));

@@ -39,7 +39,8 @@ fn is_virtual(name: &str) -> bool {
 }
 
 impl Draft {
-    /// The rules that forward or translate new connections between LANs, with the jumps that name interfaces.
+    /// The rules that forward or translate new connections between LANs, with the jumps that name
+    /// interfaces.
     pub(crate) fn routing_rules(&self) -> Vec<&Rule> {
         let of_hook = |hook| {
             self.chains

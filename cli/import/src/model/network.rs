@@ -1,5 +1,5 @@
-//! The networks of the old cluster, as far as its files show them: VIPs, interfaces, heartbeat media
-//! and routes.
+//! The networks of the old cluster, as far as its files show them: VIPs, interfaces, heartbeat
+//! media and routes.
 
 use std::net::IpAddr;
 

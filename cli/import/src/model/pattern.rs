@@ -2,8 +2,8 @@
 
 const SPECIAL: &str = r"\^$|?*+()[]{}";
 
-/// The text that a regular expression searches for, if it has no operators. A bare dot is taken as a
-/// dot, which is what its author meant.
+/// The text that a regular expression searches for, if it has no operators. A bare dot is taken as
+/// a dot, which is what its author meant.
 pub(crate) fn plain_text(regex: &str) -> Option<String> {
     let mut text = String::new();
     let regex = regex.trim_start_matches(".*");

@@ -1,4 +1,5 @@
-//! `corosync.conf`: the rings of a Pacemaker cluster, and the time after which it declares a node dead.
+//! `corosync.conf`: the rings of a Pacemaker cluster, and the time after which it declares a node
+//! dead.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

@@ -1,5 +1,5 @@
-//! `keepalived.conf`: VRRP instances and virtual servers. A file describes one node, or several if it
-//! has lines for particular hosts.
+//! `keepalived.conf`: VRRP instances and virtual servers. A file describes one node, or several if
+//! it has lines for particular hosts.
 //!
 //! [`language`] parses the file, [`instance`] reads one node's part of a VRRP instance, [`shared`]
 //! combines the parts of all nodes, and [`virtual_server`] reads the balancers.

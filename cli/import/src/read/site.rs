@@ -322,7 +322,8 @@ fn import_name_servers(site: &mut Site<'_>) {
     }
 }
 
-/// Replaces the servers' host names by their addresses in `/etc/hosts`, except for the names of nodes.
+/// Replaces the servers' host names by their addresses in `/etc/hosts`, except for the names of
+/// nodes.
 fn resolve_servers(draft: &mut Draft, hosts: &str) {
     let mut addresses = BTreeMap::new();
     for (_, line) in text::lines("", hosts) {

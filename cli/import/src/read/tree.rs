@@ -1,8 +1,8 @@
 //! Finds the files of the old machine on this host, and collects them by their old paths.
 //!
-//! A file is looked for in a copy of the machine, if the configuration is below its `etc`, `usr` or `opt`;
-//! then relative to the configuration; then below each directory further above; then by its name,
-//! beside the configuration or among the given files.
+//! A file is looked for in a copy of the machine, if the configuration is below its `etc`, `usr` or
+//! `opt`; then relative to the configuration; then below each directory further above; then by its
+//! name, beside the configuration or among the given files.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -52,7 +52,8 @@ const DEPTH: usize = 8;
 pub(crate) struct Tree<'a> {
     disk: Disk<'a>,
     given: &'a [File<'a>],
-    /// The program's directory on the old machine, and on this host. Each ends with a slash, or is empty.
+    /// The program's directory on the old machine, and on this host. Each ends with a slash, or is
+    /// empty.
     home: (String, String),
     /// The base directory of relative paths: its path on a node, and its path on this host.
     prefix: Option<(&'static str, String)>,
@@ -69,8 +70,8 @@ fn split(path: &str) -> (&str, &str) {
     path.split_at(path.rfind('/').map_or(0, |at| at + 1))
 }
 
-/// The directories above `home` that may be a copy of the old machine's root, the nearest first. `usual`
-/// is the program's directory on Debian.
+/// The directories above `home` that may be a copy of the old machine's root, the nearest first.
+/// `usual` is the program's directory on Debian.
 fn roots<'a>(home: &'a str, usual: &str) -> impl Iterator<Item = &'a str> {
     let program = usual.trim_start_matches("/etc/").trim_end_matches('/');
     let splits =
@@ -86,8 +87,8 @@ fn roots<'a>(home: &'a str, usual: &str) -> impl Iterator<Item = &'a str> {
     splits.filter(move |(_, below)| is_top(below)).map(|(root, _)| root)
 }
 
-/// The directories at least two levels above `home`, the nearest first. This host's own root is one of
-/// them only for a `pattern` in the same two top directories as `home`.
+/// The directories at least two levels above `home`, the nearest first. This host's own root is one
+/// of them only for a `pattern` in the same two top directories as `home`.
 fn possible_roots<'a>(home: &'a str, pattern: &str) -> impl Iterator<Item = &'a str> {
     let is_related = home.split('/').take(3).eq(pattern.split('/').take(3));
     let ends = home.rmatch_indices('/').map(|(at, _)| at + 1);
@@ -165,7 +166,8 @@ impl<'a> Tree<'a> {
         let roots = roots(home, old_home).map(|root| ("/", root));
         let beside = (!pattern.contains(['*', '?', '['])).then_some((directory, home));
         let own = (&**old_home, home);
-        // The files below a program's own prefix win over those of a package that was also installed.
+        // The files below a program's own prefix win over those of a package that was also
+        // installed.
         let built = self.prefix.iter().flat_map(|(old, here)| [own, (*old, here.as_str())]);
         let possible = possible_roots(home, pattern).map(|root| ("/", root));
         for (old, here) in built.chain(roots).chain([own]).chain(possible).chain(beside) {

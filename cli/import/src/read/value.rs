@@ -1,7 +1,7 @@
 //! A value of an old file, which remembers whether a reader has used it.
 //!
-//! A reader takes only what it converts. All else is reported afterwards, so no reader needs to know
-//! every setting of its format.
+//! A reader takes only what it converts. All else is reported afterwards, so no reader needs to
+//! know every setting of its format.
 
 use std::cell::Cell;
 

@@ -1,5 +1,5 @@
-//! Simulates the loss of each node, as `kodo simulate --fail` does, and reports each group that then
-//! runs nowhere.
+//! Simulates the loss of each node, as `kodo simulate --fail` does, and reports each group that
+//! then runs nowhere.
 
 use kodo_config::Cluster;
 use kodo_engine::types::{GroupId, NodeId, NodeSet};
@@ -34,7 +34,8 @@ pub(super) fn check(draft: &mut Draft, cluster: &Cluster) {
     }
 }
 
-/// When and why a group runs on none of these nodes: from the start, or after one of them has failed.
+/// When and why a group runs on none of these nodes: from the start, or after one of them has
+/// failed.
 fn outage(mut healthy: Future, nodes: NodeSet, group: GroupId) -> Option<String> {
     if let Some(why) = settle(&mut healthy, nodes, group) {
         return Some(format!("it does not start: {why}"));

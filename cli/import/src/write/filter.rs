@@ -1,8 +1,8 @@
 //! Converts firewall rules to `[filter]` and `[[nat]]`.
 //!
 //! [`interfaces`] turns interfaces into LANs, [`rules`] writes the rules for input and forwarding,
-//! [`nat`] the translations, and [`forwarded`] and [`listeners`] limit the ports that are open by themselves. A rule
-//! with a condition that a cluster file lacks is left out whole, and reported.
+//! [`nat`] the translations, and [`forwarded`] and [`listeners`] limit the ports that are open by
+//! themselves. A rule with a condition that a cluster file lacks is left out whole, and reported.
 
 mod flows;
 mod forwarded;

@@ -94,7 +94,8 @@ fn replication_addresses(draft: &mut Draft, resource: &Resource) {
     for (host, address) in &resource.hosts {
         let what = format!("DRBD resource {}: on {}", tidy(&resource.name), tidy(host));
         let mut node = draft.find(host).map(|node| node.name.clone());
-        // Pacemaker often knows a machine by the name of its cluster interface, such as `HOST-ring`.
+        // Pacemaker often knows a machine by the name of its cluster interface, such as
+        // `HOST-ring`.
         let stem = tidy(&host.split('.').next().unwrap_or(host).to_lowercase());
         let similar = draft.nodes.iter().filter(|node| {
             node.name

@@ -1,4 +1,5 @@
-//! What the old files leave unsaid: their products' defaults, and what follows from their addresses.
+//! What the old files leave unsaid: their products' defaults, and what follows from their
+//! addresses.
 
 use crate::{cluster_of, has, lacks, notes_of, tables, text_of};
 

@@ -41,8 +41,8 @@ fn passwords(secret: FileKind, name: &str) -> Result<String, String> {
     (secret == FileKind::Password).then(|| "secret".to_owned()).ok_or(format!("{name} is not read"))
 }
 
-/// The result of an import, and the cluster that the checker reads from it. Absolute paths must give
-/// the same.
+/// The result of an import, and the cluster that the checker reads from it. Absolute paths must
+/// give the same.
 fn made(files: &[Source], known: &Known) -> Result<(Imported, Cluster), String> {
     let made = import(files, known).map_err(|fault| fault.to_string());
     let elsewhere = |file: &Source| Source {

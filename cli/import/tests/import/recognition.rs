@@ -1,5 +1,5 @@
-//! A format is recognised by positive evidence only: no reader takes a file of another format, or an
-//! ordinary file from `/etc`.
+//! A format is recognised by positive evidence only: no reader takes a file of another format, or
+//! an ordinary file from `/etc`.
 
 use kodo_import::{Known, Source, import};
 use proptest::collection::vec;
@@ -140,8 +140,8 @@ proptest! {
         prop_assert!(is_refused("other.conf", picked.join("\n").as_bytes()));
     }
 
-    /// Any part of a balancer's file is read as that format or refused: no word of it becomes a node,
-    /// and no server a VIP.
+    /// Any part of a balancer's file is read as that format or refused: no word of it becomes a
+    /// node, and no server a VIP.
     #[test]
     fn no_other_reader_takes_a_part_of_a_balancers_file(
         (case, vips) in select(&BALANCERS[..]),

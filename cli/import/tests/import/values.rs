@@ -107,8 +107,8 @@ fn key_after(before: &str) -> Option<&str> {
     }
 }
 
-/// Other values of the same kind, the nearest first. A number stays a number, because a reader may check a value that it
-/// then forgets.
+/// Other values of the same kind, the nearest first. A number stays a number, because a reader may
+/// check a value that it then forgets.
 fn others(word: &str) -> Vec<String> {
     let Some(last) = word.rfind(|c: char| c.is_ascii_digit()) else {
         let opposites = [["true", "false"], ["yes", "no"], ["on", "off"], ["accept", "drop"]];
@@ -178,7 +178,8 @@ fn unaccounted(case: &Path) -> Vec<Unaccounted> {
                 place == format!("{path}:{line}")
                     && rest.split(|c| !is_word(c)).any(|own| own == key)
             };
-            // `None` if it brings another note. A distant value may do so only because it is out of range.
+            // `None` if it brings another note. A distant value may do so only because it is out of
+            // range.
             let is_changed = |other: &String| {
                 let new = changed(&files, at, span.clone(), other)?;
                 (new.notes.len() == notes.len()).then(|| new.text != made.text)

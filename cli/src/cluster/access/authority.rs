@@ -1,7 +1,7 @@
 //! Decides between HTTP and HTTPS, by the operator's own files alone.
 //!
-//! Neither the way in which the nodes are named nor an answer from the network takes part. A cluster
-//! file that cannot be read allows no HTTP.
+//! Neither the way in which the nodes are named nor an answer from the network takes part. A
+//! cluster file that cannot be read allows no HTTP.
 
 use std::io::ErrorKind;
 use std::path::{Path, PathBuf};
@@ -28,7 +28,8 @@ impl Access {
         let token_file = self.token_file.as_deref();
         let token_directory = token_file.and_then(|file| directory_of(file).canonicalize().ok());
         if self.cluster.is_none() && is_absent(self.file()) {
-            // The operator may be in a directory of the application, or have named the file otherwise.
+            // The operator may be in a directory of the application, or have named the file
+            // otherwise.
             let here = Path::new(".").canonicalize().unwrap_or_default();
             let mut directories = token_directory.as_deref().into_iter().chain(here.ancestors());
             return directories

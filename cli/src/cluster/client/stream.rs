@@ -14,7 +14,8 @@ use crate::error::Error;
 const SILENCE: Duration = Duration::from_secs(45);
 const PART: usize = 64 << 10;
 
-/// The body of an answer. A thread reads it, because the HTTP client has no limit for a single read.
+/// The body of an answer. A thread reads it, because the HTTP client has no limit for a single
+/// read.
 pub(crate) struct Stream {
     parts: Receiver<io::Result<Vec<u8>>>,
     part: Cursor<Vec<u8>>,

@@ -1,5 +1,5 @@
-//! Sends nodes the content that they lack, and has them try each service's new files or version, before
-//! anything becomes active.
+//! Sends nodes the content that they lack, and has them try each service's new files or version,
+//! before anything becomes active.
 
 use std::collections::{BTreeSet, HashMap};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -58,7 +58,8 @@ pub(super) struct Delivery<'a> {
 pub(super) type Tried<'a> = Vec<(&'a Node, &'a Service)>;
 
 impl<'a> Delivery<'a> {
-    /// Brings the content to all nodes, runs the trials, and adds those that stay in effect to `tried`.
+    /// Brings the content to all nodes, runs the trials, and adds those that stay in effect to
+    /// `tried`.
     ///
     /// # Errors
     /// When a node refuses the files, or a trial fails. Call [`Delivery::cancel`] then.
@@ -114,7 +115,8 @@ impl<'a> Delivery<'a> {
         }
     }
 
-    /// Makes sure that no service has failed since its trial: one without clients may fail under load.
+    /// Makes sure that no service has failed since its trial: one without clients may fail under
+    /// load.
     pub(super) fn confirm(&self, tried: &Tried<'_>) -> Result<(), Error> {
         let never = AtomicBool::new(false);
         tried
@@ -236,8 +238,8 @@ impl<'a> Delivery<'a> {
         }
     }
 
-    /// Runs the trial of `service` on `node`. Returns whether its check command has passed, and whether
-    /// the running service has passed its health check.
+    /// Runs the trial of `service` on `node`. Returns whether its check command has passed, and
+    /// whether the running service has passed its health check.
     fn await_trial(
         &self,
         node: &Node,

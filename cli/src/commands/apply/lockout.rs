@@ -1,7 +1,8 @@
 //! Makes sure that this host still reaches each node under a new packet filter.
 //!
-//! A node that stages a file applies its rules to the API's port for a few seconds. Only a new connection
-//! in that time counts. The node's kernel ends the trial, so an interrupted command locks nobody out.
+//! A node that stages a file applies its rules to the API's port for a few seconds. Only a new
+//! connection in that time counts. The node's kernel ends the trial, so an interrupted command
+//! locks nobody out.
 
 use std::time::Instant;
 

@@ -12,7 +12,8 @@ const SHORTEST_ID: usize = 6;
 
 #[derive(Debug, Args)]
 pub(super) struct Choice {
-    /// A backup's id; or a time in UTC, for the last backup until then: "2027-01-03 14:00" [default: the latest]
+    /// A backup's id; or a time in UTC, for the last backup until then: "2027-01-03 14:00"
+    /// [default: the latest]
     #[arg(long, value_name = "ID|TIME", value_parser = At::parse)]
     at: Option<At>,
 }

@@ -1,7 +1,8 @@
-//! `kodo backup drill`: boots the cluster file in a lab, imports a backup, and runs the owner's check.
+//! `kodo backup drill`: boots the cluster file in a lab, imports a backup, and runs the owner's
+//! check.
 //!
-//! Only restic on this host reads the repository, without a lock. The lab's image has no `[[backup]]`,
-//! and the lab's network ends in this process.
+//! Only restic on this host reads the repository, without a lock. The lab's image has no
+//! `[[backup]]`, and the lab's network ends in this process.
 
 use std::os::unix::process::ExitStatusExt as _;
 use std::path::{Path, PathBuf};

@@ -1,4 +1,5 @@
-//! What all steps of `kodo drill all` share: orders, waits for health, and the judgement of outages.
+//! What all steps of `kodo drill all` share: orders, waits for health, and the judgement of
+//! outages.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -245,7 +246,8 @@ impl Bench<'_> {
             self.say("waiting for health, to move the groups back; Ctrl-C twice more ends that\n");
             self.settle()?;
         }
-        // One group may have to make room for another, so all are ordered back before any is awaited.
+        // One group may have to make room for another, so all are ordered back before any is
+        // awaited.
         let mut moves = Vec::new();
         for group in self.nodes[0].status.groups.iter().filter(|group| group.clones.is_none()) {
             let Some(home) =

@@ -1,4 +1,5 @@
-//! The client of `kodo drill all`: tries each VIP all the time, and measures how long it gets no answer.
+//! The client of `kodo drill all`: tries each VIP all the time, and measures how long it gets no
+//! answer.
 
 use std::fmt;
 use std::io;

@@ -28,7 +28,8 @@ pub(crate) struct Arguments {
     /// The packet, optionally after a cluster file.
     ///
     /// PROTOCOL is tcp, udp, icmp (a ping), esp, gre, or the number of an IP protocol. FROM is the
-    /// client's address, with or without a port. TO is the destination; for TCP and UDP with a port.
+    /// client's address, with or without a port. TO is the destination; for TCP and UDP with a
+    /// port.
     #[arg(required = true, value_name = "PROTOCOL FROM TO")]
     words: Vec<String>,
     /// The node's port on which it arrives, such as lan2 [default: where the route to FROM leads]

@@ -1,5 +1,5 @@
-//! The witness's part of a rotation. Only the operator can change its key file, so this module writes
-//! that file, and then queries the witness with each key until it has the new file.
+//! The witness's part of a rotation. Only the operator can change its key file, so this module
+//! writes that file, and then queries the witness with each key until it has the new file.
 
 use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, UdpSocket};
 use std::thread::sleep;
@@ -102,7 +102,8 @@ pub(super) fn await_votes(nodes: &Nodes) -> Result<(), Error> {
         _ => Err("the witness does not vote yet".to_owned()),
     };
     nodes.found.iter().try_for_each(|node| {
-        // A node queries the witness at each heartbeat. Until then it reports the state before the restart.
+        // A node queries the witness at each heartbeat. Until then it reports the state before the
+        // restart.
         sleep(ANSWER);
         node.client.watch(PATIENCE, votes)?.map_err(Error::unknown)
     })

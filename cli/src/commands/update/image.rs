@@ -1,8 +1,8 @@
 //! Reads the image in a `kodo.img`, and from its initramfs the cluster key and the nodes'
 //! addresses.
 //!
-//! The image may be of an older or a newer release, so an update depends only on these few keys of its
-//! cluster file.
+//! The image may be of an older or a newer release, so an update depends only on these few keys of
+//! its cluster file.
 
 use std::collections::BTreeMap;
 use std::fs::File;

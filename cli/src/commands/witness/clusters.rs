@@ -41,7 +41,8 @@ struct Entry {
     nodes: Vec<String>,
 }
 
-/// The name of each cluster in the state directory. Clusters with one name differ by their first key.
+/// The name of each cluster in the state directory. Clusters with one name differ by their first
+/// key.
 pub(super) fn labels(all: &[KnownCluster]) -> Vec<String> {
     let counts = all.iter().counts_by(|cluster| &cluster.name);
     let label = |cluster: &KnownCluster| match cluster.keys.first() {

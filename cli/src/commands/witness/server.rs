@@ -107,7 +107,8 @@ impl Rejects {
 
 impl Server {
     /// Creates the server at the start of the program. `life` returns a new random id for each
-    /// cluster, which identifies this run of the witness. `stored` is from the state directory, if any.
+    /// cluster, which identifies this run of the witness. `stored` is from the state directory, if
+    /// any.
     pub(super) fn new(
         served: Vec<KnownCluster>,
         stored: Option<&Tables>,

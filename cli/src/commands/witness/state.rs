@@ -26,8 +26,8 @@ struct Content {
     clusters: BTreeMap<String, Vec<Record>>,
 }
 
-/// Makes the state directory the working directory, so that it stays within reach when root is given
-/// up. If root has to create it, it belongs to `user`.
+/// Makes the state directory the working directory, so that it stays within reach when root is
+/// given up. If root has to create it, it belongs to `user`.
 pub(super) fn enter(path: &Path, user: u32) -> Result<(), String> {
     let create = || {
         fs::create_dir_all(path)?;

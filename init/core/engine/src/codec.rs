@@ -156,7 +156,8 @@ pub struct GroupLine {
     /// The group's phase there. Other groups may wait for it.
     pub phase: Phase,
     /// Promotion score of its instance. `None` if this group cannot promote it. For a group with
-    /// mirrored data, bits that say how its copy is. For one with balancers or routes, how many lack servers.
+    /// mirrored data, bits that say how its copy is. For one with balancers or routes, how many
+    /// lack servers.
     pub fit: Option<i16>,
     /// The plan's line for the group. `None` if it is not planned yet.
     pub assigned: Option<Assigned>,

@@ -170,8 +170,8 @@ pub enum Exclusivity {
     /// On one of two nodes that each have a copy of its data. A copy accepts no write alone without
     /// the engine's permission, so it does no harm after the lease has ended.
     Mirrored,
-    /// On one. Its start takes its data away from all other nodes, so an earlier holder does no harm
-    /// to it.
+    /// On one. Its start takes its data away from all other nodes, so an earlier holder does no
+    /// harm to it.
     Seized,
 }
 
@@ -242,8 +242,8 @@ pub struct Group {
     pub retry_when_down: bool,
     /// What happens when a stop fails.
     pub on_stop_failure: OnStopFailure,
-    /// A clone that serves this group's clients, but that the group can run without. The group avoids
-    /// the nodes where that clone is banned, as long as an instance runs on another node.
+    /// A clone that serves this group's clients, but that the group can run without. The group
+    /// avoids the nodes where that clone is banned, as long as an instance runs on another node.
     pub optional_clone: Option<GroupId>,
 }
 

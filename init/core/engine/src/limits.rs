@@ -75,9 +75,11 @@ pub const STEADY: Now = Now::from_secs(5);
 /// A failover avoids a node that has dropped out this often, with less than the longest damping
 /// between two times. A switch that reboots takes a port down twice.
 pub const DROPOUTS: u8 = 3;
-/// The longest damping. A group that has stayed for twice its damping begins with the first one again.
+/// The longest damping. A group that has stayed for twice its damping begins with the first one
+/// again.
 pub const DAMPING_LONGEST: Now = Now::from_secs(60);
-/// Deadtimes for which shared resources keep running behind closed gates, in case the lease returns.
+/// Deadtimes for which shared resources keep running behind closed gates, in case the lease
+/// returns.
 pub const SUSPENSION: u32 = 3;
 /// The smallest lease margin is remembered for at least this long, so that a scraper sees it.
 pub const MARGIN_WINDOW: Now = Now::from_secs(300);
@@ -148,8 +150,8 @@ pub const ANSWER_AGAIN: Now = Now::from_secs(1);
 pub const FREEZE_NOTICED: Now = Now::from_millis(2500);
 /// Time in which replicas connect again once their nodes reach each other.
 pub const RECONNECT: Now = Now::from_secs(10);
-/// No right to promote is lengthened beyond this. Writes may be frozen for as long, and `kodo check`
-/// allows a minute.
+/// No right to promote is lengthened beyond this. Writes may be frozen for as long, and
+/// `kodo check` allows a minute.
 pub const LONG_RIGHT: Now = Now::from_secs(50);
 /// The longest time in a file. Sums with the uptime cannot overflow.
 pub const LONGEST: Now = Now::from_secs(100 * 365 * 24 * 3600);
@@ -175,10 +177,11 @@ const _: () = assert!(NODES <= 32, "NodeSet is a u32");
 const _: () = assert!(GROUPS <= PLACED && PLACED <= 64, "sets of groups are a u64");
 const _: () = assert!(MEMBERS <= RESOURCES, "a group's members are resources");
 
-/// The time in which one node's news of a real server reaches another one: a poll of HAProxy, and a heartbeat.
+/// The time in which one node's news of a real server reaches another one: a poll of HAProxy, and a
+/// heartbeat.
 pub const SERVERS_NEWS: Now = Now::from_millis(1500);
-/// How long a node that gave way must reach its servers before it takes clients again. The time doubles
-/// with each repetition.
+/// How long a node that gave way must reach its servers before it takes clients again. The time
+/// doubles with each repetition.
 pub const GIVE_WAY_FIRST: Now = Now::from_secs(15);
 /// The longest such time. A node that has served for so long begins with the first one again.
 pub const GIVE_WAY_LONGEST: Now = Now::from_secs(600);

@@ -38,7 +38,8 @@ impl Pauses {
             reading.clock + timing::surely_over(now.saturating_sub(reading.asked))
         };
         let old = known.filter(|old| old.boot == new.boot && new.clock <= at_most(old) + ROUNDING);
-        // Answers that waited during a pause arrive together, each only a little later than the last.
+        // Answers that waited during a pause arrive together, each only a little later than the
+        // last.
         *known = old.filter(|old| at_most(old) < at_most(&new)).or(Some(new));
         old.is_some()
     }

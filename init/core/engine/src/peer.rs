@@ -172,8 +172,8 @@ pub(crate) struct Incarnation {
     /// When that heartbeat arrived first, and on which path.
     pub(crate) fresh_at: Now,
     pub(crate) fresh_on: PathId,
-    /// When this node sent what that heartbeat echoes. The incarnation was certainly alive then. The
-    /// heartbeat itself may have waited while this node's loop did not run.
+    /// When this node sent what that heartbeat echoes. The incarnation was certainly alive then.
+    /// The heartbeat itself may have waited while this node's loop did not run.
     alive_at: Now,
     /// Time since then in which this node's own loop did not run.
     pub(crate) excused: Now,

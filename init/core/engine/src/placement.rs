@@ -122,8 +122,8 @@ pub struct State {
     pub prefer: Option<(NodeId, bool)>,
     /// Nodes that returned too recently for a delayed failback.
     pub waiting: NodeSet,
-    /// It must not move for reachability at present: it did so lately, or it has data and a port has
-    /// just failed or returned.
+    /// It must not move for reachability at present: it did so lately, or it has data and a port
+    /// has just failed or returned.
     pub damped: bool,
     /// No node held it before.
     pub first: bool,
@@ -272,8 +272,8 @@ impl Scene<'_> {
         self.permitted(group).minus(self.without_instance(group)).minus(self.without_servers(group))
     }
 
-    /// Nodes that a group avoids because they do not reach its servers. There are none unless the group
-    /// could go to another node. A clone stays, so that its health checks go on.
+    /// Nodes that a group avoids because they do not reach its servers. There are none unless the
+    /// group could go to another node. A clone stays, so that its health checks go on.
     fn without_servers(&self, group: usize) -> NodeSet {
         let cut_off = self.states[group].cut_off;
         if cut_off.is_empty() || self.groups[group].clones.is_some() {

@@ -1,9 +1,10 @@
 //! The arbiter's record: which replicas of a mirrored volume have every acknowledged write.
 //!
-//! A record has an id and a number that grows. Replicas that are in sync note both as their *right*.
-//! Before a replica writes alone, its node *claims* the record: the arbiter raises the number, notes
-//! that node, and shows the result once it is stored. That ends the other replica's right. When the
-//! replicas are in sync again they note the new number, so the arbiter writes only for a claim.
+//! A record has an id and a number that grows. Replicas that are in sync note both as their
+//! *right*. Before a replica writes alone, its node *claims* the record: the arbiter raises the
+//! number, notes that node, and shows the result once it is stored. That ends the other replica's
+//! right. When the replicas are in sync again they note the new number, so the arbiter writes only
+//! for a claim.
 //!
 //! This module has the arbiter's side, for the witness and for a voter. `statement` has the
 //! layout. See "Mirrored data" in `docs/internals/protocol.md`.
@@ -66,7 +67,8 @@ pub struct Generation {
 }
 
 impl Generation {
-    /// Whether the record is on a disk. Only then can it return after its arbiter has shown another.
+    /// Whether the record is on a disk. Only then can it return after its arbiter has shown
+    /// another.
     pub fn is_durable(self) -> bool {
         self.id & 1 == 1
     }

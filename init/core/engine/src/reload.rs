@@ -2,7 +2,8 @@
 //!
 //! Owns two questions: whether a running cluster may change from one file to the other, and which
 //! groups must be down at that moment. Groups are matched by [`tag`]. Resources keep their slot
-//! (`kodo_node::Config::assign_slots`). A slot has a new resource if the name or the definition differs.
+//! (`kodo_node::Config::assign_slots`). A slot has a new resource if the name or the definition
+//! differs.
 
 use core::fmt;
 

@@ -96,7 +96,8 @@ pub enum Report {
     StopFailed,
     /// It ran and failed. Its supervisor restarts it in place.
     Failed,
-    /// It was killed to end its role in time, which is no failure. Its supervisor restarts it in place.
+    /// It was killed to end its role in time, which is no failure. Its supervisor restarts it in
+    /// place.
     Deposed,
     /// An operator restarts it in place. It cannot be promoted until it has recovered.
     Restarting,
@@ -118,9 +119,11 @@ pub struct CopyStatus {
     pub asks: bool,
     /// Its requests wait for a disk, here or on the other node.
     pub is_stalled: bool,
-    /// It may have writes that the other replica lacks. Without the mark, the other one's disk has failed.
+    /// It may have writes that the other replica lacks. Without the mark, the other one's disk has
+    /// failed.
     pub is_ahead: bool,
-    /// The replication's name for its data. It changes when the replica gets ahead, or is overwritten.
+    /// The replication's name for its data. It changes when the replica gets ahead, or is
+    /// overwritten.
     pub data_id: u32,
     /// The name from before it got ahead, until a resync begins.
     pub earlier_id: Option<u32>,
@@ -164,7 +167,8 @@ pub enum CopyState {
     Unusable,
     /// Complete, but the other copy may be newer.
     Unsure,
-    /// Connected and in sync with the other copy. This disk does not say that the other is outdated.
+    /// Connected and in sync with the other copy. This disk does not say that the other is
+    /// outdated.
     Synced,
     /// This disk says that the other copy is outdated: this one may serve by itself.
     Alone,
@@ -373,8 +377,8 @@ pub enum Event {
     /// This node's tenure names the peer's as superseded: it keeps the group and announces it
     /// again.
     Kept { group: GroupId, from: NodeId },
-    /// The lease ended: neither a peer nor the arbiter renewed it. `late` is the longest time within
-    /// that lease for which this loop did not run.
+    /// The lease ended: neither a peer nor the arbiter renewed it. `late` is the longest time
+    /// within that lease for which this loop did not run.
     LeaseEnded { peer: Option<Now>, ping: Option<Now>, late: Now },
     /// The lease is back, and no other node has taken the group meanwhile.
     Resumed { group: GroupId, epoch: u64 },
@@ -404,7 +408,8 @@ pub enum Event {
     HeldDown { group: GroupId, maintenance: bool },
     /// No node may run a group. A present holder keeps it.
     NoEligible { group: GroupId, kept: Option<NodeId>, reasons: Reasons },
-    /// This node gives way because it reaches fewer of a group's servers than another one, or no longer does.
+    /// This node gives way because it reaches fewer of a group's servers than another one, or no
+    /// longer does.
     CutOff { group: GroupId, yes: bool },
     /// A guarded group must not run here: the watchdog would fire too late, or not at all.
     Unguarded { group: GroupId, granted: Option<Now> },

@@ -513,7 +513,8 @@ impl<W: Write> Text<'_, W> {
         reasons.text(self.config, self.out)
     }
 
-    /// `silent 2004 ms >= deadtime 2000 ms; crossover no carrier, lan silent; ping answered 120 ms ago`
+    /// `silent 2004 ms >= deadtime 2000 ms; crossover no carrier, lan silent; ping answered 120 ms
+    /// ago`
     fn evidence(&mut self, evidence: &Evidence) -> Result {
         match (evidence.gone, evidence.silent) {
             (Gone::Silent, None) => {

@@ -27,13 +27,14 @@ pub fn wants_answers(lease: Now, keepalive: Now) -> bool {
     lease < keepalive * 3
 }
 
-/// How long after a granted heartbeat the next grant is overdue, on a path with this `interval`. Only
-/// then does an arbiter extend the lease.
+/// How long after a granted heartbeat the next grant is overdue, on a path with this `interval`.
+/// Only then does an arbiter extend the lease.
 pub fn grant_overdue(interval: Now) -> Now {
     interval * 5 / 2
 }
 
-/// Whether a lease may expire before an arbiter extends it, if only a path with this `interval` is left.
+/// Whether a lease may expire before an arbiter extends it, if only a path with this `interval` is
+/// left.
 pub fn is_too_slow(lease: Now, keepalive: Now, interval: Now) -> bool {
     interval > keepalive
         && !wants_answers(lease, keepalive)

@@ -44,8 +44,8 @@
 //!   witness must not be restored from a snapshot without a restart, and there must be only one of
 //!   it.
 //!
-//! The witness also keeps the [records](crate::record) of a pair's mirrored volumes. A fresh question
-//! may have requests about them, and each answer shows them.
+//! The witness also keeps the [records](crate::record) of a pair's mirrored volumes. A fresh
+//! question may have requests about them, and each answer shows them.
 //!
 //! If the witness's machine stops for a while, its grants last longer, which is safe.
 

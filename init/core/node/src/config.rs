@@ -45,13 +45,13 @@ pub struct Config {
     pub balanced: u64,
     /// One bit for each of those in which a service listens on a balancer's port.
     pub port_shared: u64,
-    /// One bit for each service of a backup. It does not use the volume's files, and no other service
-    /// needs it, so it is neither held down with the others nor restarts them.
+    /// One bit for each service of a backup. It does not use the volume's files, and no other
+    /// service needs it, so it is neither held down with the others nor restarts them.
     pub backups: u128,
     /// The same for the services of proxies, which need no earlier member of their group.
     pub proxies: u128,
-    /// Time in which the health checks of proxies notice that this node's services have stopped. Zero
-    /// if no proxy has a server on this node.
+    /// Time in which the health checks of proxies notice that this node's services have stopped.
+    /// Zero if no proxy has a server on this node.
     pub proxy_notice: Now,
 }
 

@@ -1,8 +1,9 @@
 //! Lets clients wait while a service restarts on purpose.
 //!
-//! First the kernel *defers* new connections to the service's ports: it drops their SYNs, which clients
-//! repeat. Then the running requests *drain*, and only then does the service stop. The deferral ends when
-//! the service is ready again, when it has failed or left this node, or after [`limits::DEFERRAL`].
+//! First the kernel *defers* new connections to the service's ports: it drops their SYNs, which
+//! clients repeat. Then the running requests *drain*, and only then does the service stop. The
+//! deferral ends when the service is ready again, when it has failed or left this node, or after
+//! [`limits::DEFERRAL`].
 
 use kodo_engine::Now;
 use kodo_resource::service::{ServiceIndex, State};
@@ -39,8 +40,8 @@ impl Deferrals {
         self.deferred.remove(service);
     }
 
-    /// The service answers, but fails its health check. That may last for its whole `start_timeout`, so
-    /// its clients wait only a little longer.
+    /// The service answers, but fails its health check. That may last for its whole
+    /// `start_timeout`, so its clients wait only a little longer.
     pub(crate) fn handle_wrong_answer(&mut self, now: Now, service: ServiceIndex) {
         let until = &mut self.until[usize::from(service.0)];
         *until = (*until).min(now + limits::DRAIN);

@@ -44,9 +44,9 @@ pub(crate) struct Departure {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct PendingHalt {
     halt: Halt,
-    /// How long the machine stays on after it has left. Its closed ports send a proxy to the next server
-    /// at once, while a silent machine would make each request wait for the connect timeout. And routers send
-    /// it the clients of a clone until they have heard of the withdrawal.
+    /// How long the machine stays on after it has left. Its closed ports send a proxy to the next
+    /// server at once, while a silent machine would make each request wait for the connect timeout.
+    /// And routers send it the clients of a clone until they have heard of the withdrawal.
     delay: Now,
     at: Option<Now>,
 }

@@ -73,8 +73,8 @@ pub enum EventKind {
     ServerUp,
     /// A real server of the balancer `subject` failed, and was removed.
     ServerDown,
-    /// The balancer `subject` has no regular server that takes clients. Or the node `peer` gives the
-    /// group `subject` up for that reason.
+    /// The balancer `subject` has no regular server that takes clients. Or the node `peer` gives
+    /// the group `subject` up for that reason.
     NoServer,
     /// The service `subject` is busy, or the limit `subject` is nearly reached.
     Overloaded,
@@ -96,7 +96,8 @@ pub enum EventKind {
     ProcessDown,
     /// It works again.
     ProcessUp,
-    /// A problem of the status has lasted, for which there is no other kind. `subject` begins with its reason.
+    /// A problem of the status has lasted, for which there is no other kind. `subject` begins with
+    /// its reason.
     Degraded,
     /// A problem with this `subject` has ended, for whose end there is no other kind.
     Recovered,
@@ -152,7 +153,8 @@ pub enum EventKind {
     KernelPanic,
     /// This node's state partition shows that its last shutdown was graceful.
     CleanShutdown,
-    /// This node's previous boot ended without a shutdown. The text has the cause, if that is known.
+    /// This node's previous boot ended without a shutdown. The text has the cause, if that is
+    /// known.
     UnplannedReboot,
     /// A kind that only a newer node knows.
     #[serde(other)]

@@ -1,7 +1,8 @@
-//! Holds services down: while an operator exports or replaces their volume's files, and for a deploy.
+//! Holds services down: while an operator exports or replaces their volume's files, and for a
+//! deploy.
 //!
-//! They stop in the reverse order of their group, and start in its order. The engine is not told: to
-//! it the group runs on, so it keeps its node and its VIPs, and a failover works as always.
+//! They stop in the reverse order of their group, and start in its order. The engine is not told:
+//! to it the group runs on, so it keeps its node and its VIPs, and a failover works as always.
 
 use heapless::Vec;
 use kodo_engine::{GroupId, Now};

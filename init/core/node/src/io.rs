@@ -145,7 +145,8 @@ impl Problem {
     }
 }
 
-/// Progress of a resync or comparison. [`CopyState::Unusable`] says that the copy here is the target.
+/// Progress of a resync or comparison. [`CopyState::Unusable`] says that the copy here is the
+/// target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resync {
     /// Percent that are done.
@@ -198,8 +199,8 @@ pub enum Input<'a> {
     Frames(Port, u64),
     /// An operator's request from the admin child. The node answers with [`Output::Reply`].
     Operator(Token, Request),
-    /// A new cluster file, arranged by [`Config::assign_slots`] after the running one. The node keeps it
-    /// until operators activate it, and answers with [`Output::Staged`].
+    /// A new cluster file, arranged by [`Config::assign_slots`] after the running one. The node
+    /// keeps it until operators activate it, and answers with [`Output::Staged`].
     Stage(Token, &'a Config),
     /// News for the trial of an update.
     Trial(trial::News<'a>),
@@ -268,12 +269,13 @@ pub enum Output {
     Defer,
     /// Set the kernel's gate for this VIP to pass exactly this.
     Gate(VipIndex, Passage),
-    /// Give the BGP speaker [`crate::Node::routes`], with the settings of the active file. Answer with
-    /// [`Speaker::Done`].
+    /// Give the BGP speaker [`crate::Node::routes`], with the settings of the active file. Answer
+    /// with [`Speaker::Done`].
     Routes,
     /// Let BGP and BFD leave until this time.
     PassPeerings(Now),
-    /// Reset the TCP connections at the addresses of these VIPs, one bit each: their clients go to other nodes.
+    /// Reset the TCP connections at the addresses of these VIPs, one bit each: their clients go to
+    /// other nodes.
     Disconnect(u128),
     /// Switch this node off. Answer with [`Input::Fenced`].
     Fence(NodeId),

@@ -38,14 +38,14 @@ pub const LAST_REQUESTS: kodo_engine::Now = kodo_engine::Now::from_secs(2);
 pub const ROUTERS: kodo_engine::Now = kodo_engine::Now::from_secs(2);
 /// The old node's services wait at most this long for the new node's.
 pub const LINGER: kodo_engine::Now = kodo_engine::Now::from_secs(10);
-/// Running requests get this long before their service is asked to stop for a restart or a move. New
-/// clients wait meanwhile.
+/// Running requests get this long before their service is asked to stop for a restart or a move.
+/// New clients wait meanwhile.
 pub const DRAIN: kodo_engine::Now = LINGER;
 /// Time between two announcements of a VIP that no node serves during a planned move. Clients and
 /// routers give up on an address that does not resolve for 3 s.
 pub const REMINDER: kodo_engine::Now = kodo_engine::Now::from_millis(500);
-/// The longest time for which new clients wait while a service restarts. Linux gives up a connection
-/// after about as long.
+/// The longest time for which new clients wait while a service restarts. Linux gives up a
+/// connection after about as long.
 pub const DEFERRAL: kodo_engine::Now = kodo_engine::Now::from_secs(120);
 /// Log lines kept in the ring.
 pub const LOG_RING: usize = 1024;
@@ -69,6 +69,6 @@ const _: () =
 const _: () = assert!(SLOT >= kodo_engine::limits::STATE, "a slot holds a table");
 const _: () = assert!(LOG_PAGE <= LOG_RING, "a page comes from the ring");
 const _: () = assert!(ILLNESS + 40 <= LOG_TEXT, "a log line says it whole");
-/// More frames a second than this on a port count as a flood. An emulated node is saturated by a few
-/// thousand.
+/// More frames a second than this on a port count as a flood. An emulated node is saturated by a
+/// few thousand.
 pub const FLOOD: u128 = 500;

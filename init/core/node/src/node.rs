@@ -280,7 +280,8 @@ impl Node {
                 || self.advance_deferrals()
                 || self.end_drains())
             {
-                // One by one, because an output is large, and a chain of options would copy it at each link.
+                // One by one, because an output is large, and a chain of options would copy it at
+                // each link.
                 for poll in [
                     Node::poll_routing,
                     Node::poll_disconnect,

@@ -138,8 +138,9 @@ impl Node {
         Ok(())
     }
 
-    /// Reports the restart of a promotable instance to the engine, which ends its role without a failure.
-    /// Otherwise the group that promotes it could move here meanwhile, and be banned for a failed promotion.
+    /// Reports the restart of a promotable instance to the engine, which ends its role without a
+    /// failure. Otherwise the group that promotes it could move here meanwhile, and be banned for a
+    /// failed promotion.
     pub(crate) fn report_restart(&mut self, service: ServiceIndex) {
         if self.resource_of(Target::Role(ServiceId(service.0))).is_some() {
             self.restarting |= 1 << service.0;

@@ -9,14 +9,16 @@
 //!   [`limits::LAST_REQUESTS`] after that, but at most for [`limits::LINGER`].
 //! - The VIP stays bound on the old node for as long, or for [`limits::HAND_OVER`] if the service
 //!   runs on every node. It carries only the connections that exist already.
-//! - With balancers or tracked forwarding, the VIP counts as stopped only when the other nodes have its newest connections.
+//! - With balancers or tracked forwarding, the VIP counts as stopped only when the other nodes have
+//!   its newest connections.
 //! - If the group returns meanwhile, its services are not stopped at all.
 //!
-//! Guarded groups, and those with a volume or with services that learn of their promotion, must never run
-//! on two nodes at once. Their VIP *drains* instead: it keeps its connections, and answers no new client, who
-//! tries again. The services stop when the running requests are answered, or after [`limits::DRAIN`].
-//! Meanwhile the holder, first the old one and then the new one, *reminds* the LAN of the VIP: a client or
-//! router that cannot resolve it would fail the waiting connections.
+//! Guarded groups, and those with a volume or with services that learn of their promotion, must
+//! never run on two nodes at once. Their VIP *drains* instead: it keeps its connections, and
+//! answers no new client, who tries again. The services stop when the running requests are
+//! answered, or after [`limits::DRAIN`]. Meanwhile the holder, first the old one and then the new
+//! one, *reminds* the LAN of the VIP: a client or router that cannot resolve it would fail the
+//! waiting connections.
 //!
 //! Nothing is shared across a router, with NAT, or if a service has a balancer's port: the
 //! gate tells a balancer's connections by the absence of any socket. The engine decides who holds a
@@ -49,7 +51,8 @@ pub(crate) struct VipGate {
     flushing: bool,
     /// Its [`Action::DrainVip`] has no answer yet.
     draining: bool,
-    /// The group whose move keeps its clients waiting, and when the LAN is next reminded of the VIP.
+    /// The group whose move keeps its clients waiting, and when the LAN is next reminded of the
+    /// VIP.
     reminder: Option<(GroupId, Now)>,
     /// The latest value that PID 1 got.
     passage: Passage,
@@ -180,7 +183,8 @@ impl Node {
         group.into_iter().flat_map(|group| self.services_of(group)).map(|at| ServiceId(at.0))
     }
 
-    /// Whether the group of a service has a VIP that drains. That ends at once if the node must give way.
+    /// Whether the group of a service has a VIP that drains. That ends at once if the node must
+    /// give way.
     fn awaits_drain(&self, service: ServiceId) -> bool {
         let drains = |member: &ResourceId| {
             let gate = self.target(*member).vip().map(|vip| &self.gates[usize::from(vip.0)]);
@@ -319,7 +323,8 @@ impl Node {
         self.gates[n].reminder = moving.map(|group| match self.gates[n].reminder {
             Some((_, due)) if due > self.now => (group, due),
             Some(_) => {
-                // The kernel answers for a VIP that is still bound, and a search must not be delayed.
+                // The kernel answers for a VIP that is still bound, and a search must not be
+                // delayed.
                 if self.vips[n] == Vip::Down {
                     self.netstack.remind(self.now, index);
                 }
@@ -407,8 +412,8 @@ impl Node {
         self.neighbours[node.index()][usize::from(port.0)] = Some(mac);
     }
 
-    /// The hardware address of a node on the port at which a VIP's clients arrive. `None` if the node is
-    /// behind a router, or if the clients arrive at several nodes or ports.
+    /// The hardware address of a node on the port at which a VIP's clients arrive. `None` if the
+    /// node is behind a router, or if the clients arrive at several nodes or ports.
     fn address_of(&self, node: NodeId, vip: VipIndex) -> Option<[u8; 6]> {
         let port = if self.is_routed(vip) {
             self.config.uplink.filter(|_| !self.is_anycast(vip))?

@@ -1,4 +1,5 @@
-//! Maps a resource to its VIP, service, role or volume. The effects of the engine reach each kind here.
+//! Maps a resource to its VIP, service, role or volume. The effects of the engine reach each kind
+//! here.
 //!
 //! The engine knows a resource by its number only. [`crate::vips`], [`crate::services`] and
 //! [`crate::volumes`] do the rest.

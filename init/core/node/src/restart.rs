@@ -1,7 +1,7 @@
 //! Restarts services for another version.
 //!
-//! One group restarts at a time, from its first outdated service on. An instance of a clone first hands
-//! its clients to another node.
+//! One group restarts at a time, from its first outdated service on. An instance of a clone first
+//! hands its clients to another node.
 
 use core::mem;
 
@@ -92,8 +92,8 @@ impl Node {
         self.restarts.current.is_some() || self.has_hold(group)
     }
 
-    /// Begins to restart the `outdated` services of a group, without waiting for other nodes. Returns
-    /// all services that restart.
+    /// Begins to restart the `outdated` services of a group, without waiting for other nodes.
+    /// Returns all services that restart.
     pub(crate) fn restart_for_trial(&mut self, group: GroupId, outdated: ServiceSet) -> ServiceSet {
         self.restarts.outdated.extend(outdated.iter());
         let restart = self.restarts.current.insert(self.plan_restart(group));

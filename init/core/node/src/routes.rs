@@ -1,10 +1,11 @@
 //! Routed VIPs: which routes this node announces, and whether its BGP speaker may go on.
 //!
 //! - The route of each new holder is better than those before it.
-//! - In a planned move, the old node keeps its route, as the worst one, until the routers have the new one.
+//! - In a planned move, the old node keeps its route, as the worst one, until the routers have the
+//!   new one.
 //! - A node withdraws the route of a clone while it leaves the clients to others.
-//! - BGP and BFD pass only while this loop runs and the speaker follows it. So routers withdraw the routes
-//!   of a node that is stuck.
+//! - BGP and BFD pass only while this loop runs and the speaker follows it. So routers withdraw the
+//!   routes of a node that is stuck.
 //! - Clients reach the node only if routers listen to it.
 
 use kodo_engine::Now;
@@ -33,7 +34,8 @@ pub(crate) struct Routing {
     is_heard: bool,
     /// The engine's knowledge.
     is_peered: bool,
-    /// Whether the loop has earned a feeding of the watchdog, and with it more time for BGP and BFD.
+    /// Whether the loop has earned a feeding of the watchdog, and with it more time for BGP and
+    /// BFD.
     pub(crate) is_fed: bool,
     /// By VIP: until when its route stays after a planned move.
     leaving: [Option<Now>; limits::VIPS],

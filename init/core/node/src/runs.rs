@@ -18,7 +18,8 @@ pub enum Presence {
     /// Nothing may run in its root: its group is elsewhere.
     #[default]
     Absent,
-    /// The same while it gets another version, or an import or export needs the volume. Its jobs wait.
+    /// The same while it gets another version, or an import or export needs the volume. Its jobs
+    /// wait.
     Paused,
     /// Commands may run. Another node's instance has the jobs.
     Standby,

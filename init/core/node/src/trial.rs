@@ -7,12 +7,12 @@
 //! Checking -> Queued -> Applying -> Restarting -> Watching -> passed
 //! ```
 //!
-//! **One rule for rollback:** all that a trial has changed on this node is undone together, unless the
-//! update becomes active first. That happens when an attempt fails, when a service fails after it has
-//! passed, when the operator cancels, and when the operator is silent for [`SILENCE`].
+//! **One rule for rollback:** all that a trial has changed on this node is undone together, unless
+//! the update becomes active first. That happens when an attempt fails, when a service fails after
+//! it has passed, when the operator cancels, and when the operator is silent for [`SILENCE`].
 //!
-//! A process that has seen the update is *exposed*. Its failure is hidden from the engine, so a trial
-//! causes no failover. That ends only when the service works without the update again.
+//! A process that has seen the update is *exposed*. Its failure is hidden from the engine, so a
+//! trial causes no failover. That ends only when the service works without the update again.
 
 use core::mem;
 
@@ -116,8 +116,8 @@ pub enum News<'a> {
     Checked(Token, Check),
     /// Whether another [`Task`] has succeeded.
     Done(Token, bool),
-    /// [`Task::Apply`] has succeeded, with these versions: each service, its settings, and whether it
-    /// restarts.
+    /// [`Task::Apply`] has succeeded, with these versions: each service, its settings, and whether
+    /// it restarts.
     Versions(Token, &'a [(ServiceId, &'a ServiceConfig, bool)]),
     /// The state of the BGP sessions.
     Peers(Evidence),
@@ -193,12 +193,14 @@ pub(crate) struct Trial {
     /// The [`Task::Undo`] without an answer, and its limit.
     undoing: Option<(Token, Now)>,
     exposed: ServiceSet,
-    /// The exposed services that have started with the update, so that only a restart takes it away.
+    /// The exposed services that have started with the update, so that only a restart takes it
+    /// away.
     started: ServiceSet,
     /// The services of the present attempt, and those of them that have yet to pass a health check.
     watched: ServiceSet,
     unproven: ServiceSet,
-    /// The services that were watched when the rollback began. Until it ends, they start with the update.
+    /// The services that were watched when the rollback began. Until it ends, they start with the
+    /// update.
     withdrawn: ServiceSet,
     /// The latest [`Caveat`], and the routes without a server before the attempt.
     caveat: Caveat,
@@ -563,7 +565,8 @@ impl Node {
         self.trial.ask(Task::Undo(token, fault));
     }
 
-    /// The files of the active update are back. A service that has started or failed with others restarts.
+    /// The files of the active update are back. A service that has started or failed with others
+    /// restarts.
     fn end_undo(&mut self) {
         self.trial.undoing = None;
         self.trial.withdrawn = ServiceSet::default();

@@ -1,8 +1,9 @@
 //! Changing the cluster file on a node: arrange its tables, stage it, activate it.
 //!
 //! Services, VIPs and resources keep their ids, which are positions in tables, so that running ones
-//! are not disturbed. [`Config::assign_slots`] arranges the new file's tables after those of the active
-//! file. [`Node`] checks the result and stages it. The engine decides when it becomes active.
+//! are not disturbed. [`Config::assign_slots`] arranges the new file's tables after those of the
+//! active file. [`Node`] checks the result and stages it. The engine decides when it becomes
+//! active.
 
 use core::fmt;
 
@@ -336,16 +337,16 @@ impl Node {
         Ok(())
     }
 
-    /// Takes the news that the files of a service were replaced, which lifts the bans of groups that
-    /// failed here. Drain [`Node::poll`] afterwards.
+    /// Takes the news that the files of a service were replaced, which lifts the bans of groups
+    /// that failed here. Drain [`Node::poll`] afterwards.
     pub fn files_replaced(&mut self, now: Now) {
         assert!(now >= self.now, "time went back");
         self.now = now;
         self.engine.handle_new_files(now);
     }
 
-    /// Takes the news that the files of services are being loaded, or no longer are. A node that has
-    /// just booted does not join the cluster meanwhile. Drain [`Node::poll`] afterwards.
+    /// Takes the news that the files of services are being loaded, or no longer are. A node that
+    /// has just booted does not join the cluster meanwhile. Drain [`Node::poll`] afterwards.
     pub fn files_loading(&mut self, now: Now, loading: bool) {
         assert!(now >= self.now, "time went back");
         self.now = now;

@@ -15,8 +15,8 @@
 //!   [`Supervisor::poll_action`] and [`Supervisor::poll_event`]; call [`Supervisor::handle_timer`]
 //!   at [`Supervisor::poll_deadline`].
 //! - Carry out the actions on one service in the order given. A kill also ends a hook that runs.
-//!   Answer every action except probes, examinations and reloads by [`Supervisor::handle_acted`]. Report an
-//!   overdue answer as `Err` once, and drop it if it comes later.
+//!   Answer every action except probes, examinations and reloads by [`Supervisor::handle_acted`].
+//!   Report an overdue answer as `Err` once, and drop it if it comes later.
 //! - Report the exit of a main process before the confirmation of the kill that ends that run.
 //! - Call [`Supervisor::handle_probed`] only for the newest probe of a service.
 //!
@@ -244,8 +244,8 @@ impl Supervisor {
         self.services[usize::from(service.0)].restart(now)
     }
 
-    /// Begins a restart in any state, but spawns nothing until [`Supervisor::release`], not even for
-    /// a start.
+    /// Begins a restart in any state, but spawns nothing until [`Supervisor::release`], not even
+    /// for a start.
     pub fn hold(&mut self, now: Now, service: ServiceIndex) {
         self.with(service, |service| service.hold(now));
     }
@@ -255,8 +255,8 @@ impl Supervisor {
         self.with(service, |service| service.release(now));
     }
 
-    /// Begins or ends an operator's repair. If the service is not ready at the beginning, its failures
-    /// in that time are reported as [`Event::Parked`].
+    /// Begins or ends an operator's repair. If the service is not ready at the beginning, its
+    /// failures in that time are reported as [`Event::Parked`].
     pub fn attend(&mut self, now: Now, service: ServiceIndex, is_attended: bool) {
         self.with(service, |service| service.attend(now, is_attended));
     }
@@ -323,7 +323,8 @@ impl Supervisor {
     }
 
     /// The caller did not run for `gap`, and could not check any service. That time does not count
-    /// against a start or a promotion. Stops keep their deadlines, because other nodes rely on them.
+    /// against a start or a promotion. Stops keep their deadlines, because other nodes rely on
+    /// them.
     pub fn handle_stall(&mut self, gap: Now) {
         self.services.iter_mut().for_each(|service| service.stalled(gap));
     }
@@ -376,8 +377,8 @@ impl Supervisor {
     }
 }
 
-/// A call adds at most one event of a service, one of its role and one of its load, and the caller has drained the
-/// earlier ones.
+/// A call adds at most one event of a service, one of its role and one of its load, and the caller
+/// has drained the earlier ones.
 fn collect(events: &mut Deque<Event, { limits::EVENTS }>, service: &mut Service) {
     while let Some(event) = service.take_event() {
         let fits = events.push_back(event);

@@ -64,7 +64,8 @@ impl Status {
         self
     }
 
-    /// Gives the problems of an older node their severities, and adds the outages that it does not list.
+    /// Gives the problems of an older node their severities, and adds the outages that it does not
+    /// list.
     #[must_use]
     pub fn with_severities(mut self) -> Status {
         if self.health == crate::Health::Healthy || self.severity().is_some() {

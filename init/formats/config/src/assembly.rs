@@ -1,4 +1,5 @@
-//! Joins the features: reads and checks a whole file, hashes it, compares two files, and configures a node.
+//! Joins the features: reads and checks a whole file, hashes it, compares two files, and configures
+//! a node.
 
 mod bundle;
 mod changes;

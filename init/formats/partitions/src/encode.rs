@@ -26,8 +26,8 @@ pub(crate) fn is_protective(boot_sector: &[u8]) -> bool {
 impl Table {
     /// Writes the table with `write_at`, which returns when its bytes are on the disk.
     ///
-    /// The primary copy is one write. With sectors of 512 bytes, its header and its first 24 entries
-    /// are in one page, so a power loss leaves the old table or the new one.
+    /// The primary copy is one write. With sectors of 512 bytes, its header and its first 24
+    /// entries are in one page, so a power loss leaves the old table or the new one.
     pub fn write(&self, mut write_at: impl FnMut(u64, &[u8]) -> Result<()>) -> Result<()> {
         let entries = self.checked_entries()?;
         let Geometry { size, sector } = self.geometry;
@@ -64,7 +64,8 @@ impl Table {
         Ok(())
     }
 
-    /// All entries, if their partitions are apart from each other and from both copies of the table.
+    /// All entries, if their partitions are apart from each other and from both copies of the
+    /// table.
     pub(crate) fn checked_entries(&self) -> Result<Vec<GPTPartitionEntry>> {
         let usable = self.geometry.usable();
         let mut partitions: Vec<_> = self.partitions().collect();

@@ -16,15 +16,16 @@ pub const HEAD: u64 = 128 << 10;
 #[derive(Clone, Debug)]
 pub struct Kept(Table);
 
-/// The steps of an installation: write `interim`, fill the disk from [`Tables::START`] to `end`, and
-/// write `complete`. Until then the disk has no boot loader, so the firmware skips it.
+/// The steps of an installation: write `interim`, fill the disk from [`Tables::START`] to `end`,
+/// and write `complete`. Until then the disk has no boot loader, so the firmware skips it.
 #[derive(Clone, Debug)]
 pub struct Tables {
     /// The kept partitions, and [`INCOMPLETE`].
     pub interim: Table,
     /// The image's partitions and boot code, and the kept partitions.
     pub complete: Table,
-    /// The image's bytes are copied from [`ALIGNMENT`] to this offset. The rest is filled with zeros.
+    /// The image's bytes are copied from [`ALIGNMENT`] to this offset. The rest is filled with
+    /// zeros.
     pub length: u64,
     /// The end of the image's last partition on this disk.
     pub end: u64,

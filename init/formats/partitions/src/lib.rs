@@ -73,8 +73,8 @@ impl Table {
         Ok(Table { geometry, guid: random_guid()?, boot_sector, entries: Vec::new() })
     }
 
-    /// Reads the primary table, or else the backup. `None` if the disk has neither. `read_at` gets an
-    /// offset and a length, both in whole sectors.
+    /// Reads the primary table, or else the backup. `None` if the disk has neither. `read_at` gets
+    /// an offset and a length, both in whole sectors.
     pub fn read(
         geometry: Geometry,
         read_at: impl Fn(u64, u64) -> Result<Vec<u8>>,
@@ -88,7 +88,8 @@ impl Table {
         }
     }
 
-    /// Reads the table at the end of the disk. After `dd` of a smaller image, that is the former one.
+    /// Reads the table at the end of the disk. After `dd` of a smaller image, that is the former
+    /// one.
     pub fn read_backup(
         geometry: Geometry,
         read_at: impl Fn(u64, u64) -> Result<Vec<u8>>,

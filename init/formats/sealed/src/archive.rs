@@ -1,8 +1,8 @@
 //! The messages that carry a tar archive of a volume, between `kodo` and the volume's active node.
 //!
-//! `kodo` leads: each request gets one answer, and a request whose answer was lost is repeated. Both
-//! are sealed for a serial number. The first answer names a random one from which the later messages
-//! count, so no message can be replayed, reordered or left out.
+//! `kodo` leads: each request gets one answer, and a request whose answer was lost is repeated.
+//! Both are sealed for a serial number. The first answer names a random one from which the later
+//! messages count, so no message can be replayed, reordered or left out.
 
 mod paths;
 

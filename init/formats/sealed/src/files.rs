@@ -82,8 +82,10 @@ impl IdHasher {
     }
 }
 
-/// The modification time of a file with this id, in seconds since 1970: a moment of the years 2022 to
-/// 2026. It is the same on every node, and changes with the content. It is never in the future, because
+/// The modification time of a file with this id, in seconds since 1970: a moment of the years 2022
+/// to
+/// 2026. It is the same on every node, and changes with the content. It is never in the future,
+///       because
 /// PHP does not cache such a file.
 #[must_use]
 pub fn modified(id: &Id) -> u32 {

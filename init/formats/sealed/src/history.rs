@@ -1,7 +1,7 @@
 //! What a cluster remembers of its services' deploys. It is a part of each update.
 //!
-//! It is encoded among the listings, under names that no service can have. So releases that do not know
-//! it still read the update.
+//! It is encoded among the listings, under names that no service can have. So releases that do not
+//! know it still read the update.
 
 use std::collections::BTreeMap;
 
@@ -20,7 +20,8 @@ const PREVIOUS: &str = "@previous";
 /// The deploys of all services.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct History {
-    /// When the operator's command began, in milliseconds since 1970 by a node's clock; 0 if unknown.
+    /// When the operator's command began, in milliseconds since 1970 by a node's clock; 0 if
+    /// unknown.
     pub began_at: u64,
     /// By the names of the services that were ever deployed.
     pub services: BTreeMap<String, Record>,
@@ -29,10 +30,11 @@ pub struct History {
 /// The deploys of one service.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Record {
-    /// When its present version was deployed, in seconds since 1970, and the name of the token. `None` if
-    /// that version came with an image.
+    /// When its present version was deployed, in seconds since 1970, and the name of the token.
+    /// `None` if that version came with an image.
     pub deployed: Option<(u64, String)>,
-    /// The digests of the parts of its versions in the images on which it was deployed, oldest first.
+    /// The digests of the parts of its versions in the images on which it was deployed, oldest
+    /// first.
     pub older_images: Vec<u64>,
     /// The version before the present one.
     pub previous: Option<Version>,

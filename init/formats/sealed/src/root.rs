@@ -1,6 +1,7 @@
 //! A service's root file system, as an image and an update describe it.
 //!
-//! An update has only a [`Root`]. The list of its [`Item`]s, the index, travels as a file like any other.
+//! An update has only a [`Root`]. The list of its [`Item`]s, the index, travels as a file like any
+//! other.
 
 use std::collections::BTreeMap;
 
@@ -10,7 +11,8 @@ use crate::files::{Entry, Id, IdHasher};
 
 /// The directory of an image with each service's [`Root`] as `NAME`, and its index as `NAME@index`.
 pub const DIRECTORY: &str = "/etc/kodo/roots";
-/// A file in that directory, by which an image shows that it keeps versions that were deployed after it.
+/// A file in that directory, by which an image shows that it keeps versions that were deployed
+/// after it.
 pub const KEEPS_DEPLOYS: &str = "@keeps-deploys";
 /// The fixed mode in the [`Entry`] of every file of a root, so that a file is not sent again when
 /// only its attributes change. No entry of a service's `files` has this mode.

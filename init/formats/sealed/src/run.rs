@@ -1,8 +1,8 @@
 //! The messages of `kodo run`.
 //!
-//! [`Request::Open`] is answered by a stream of [`Event`]s, each after its length in four bytes. Every
-//! message is sealed for a serial number. In each direction these count up from a random number that the
-//! receiver has chosen, so no message can be replayed, reordered or left out.
+//! [`Request::Open`] is answered by a stream of [`Event`]s, each after its length in four bytes.
+//! Every message is sealed for a serial number. In each direction these count up from a random
+//! number that the receiver has chosen, so no message can be replayed, reordered or left out.
 
 use kodo_engine::Key;
 use serde::{Deserialize, Serialize};

@@ -64,7 +64,8 @@ impl Kind {
         replaces.contains(&running).then_some(value).ok_or(Unopened::Replaces)
     }
 
-    /// Opens content that was sealed with one of these keys. Also returns the hashes that it may replace.
+    /// Opens content that was sealed with one of these keys. Also returns the hashes that it may
+    /// replace.
     pub(crate) fn open_any<T: DeserializeOwned>(
         &self,
         keys: &[Key],

@@ -1,7 +1,7 @@
 //! Reads tar archives from outside: volume archives, container images and their layers.
 //!
-//! The parser keeps long names, pax records and the maps of sparse files in memory, whatever size the
-//! archive declares for them. This reader limits the bytes between the contents of two entries.
+//! The parser keeps long names, pax records and the maps of sparse files in memory, whatever size
+//! the archive declares for them. This reader limits the bytes between the contents of two entries.
 
 use std::cell::Cell;
 use std::io::{Error, ErrorKind, Read, Result, Seek, SeekFrom};

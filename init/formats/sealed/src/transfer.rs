@@ -60,7 +60,8 @@ pub enum Message {
     Trial(Trial),
     /// Drops the offered update, and restores files that are on trial. Answered by itself.
     Cancel,
-    /// Asks what the check command of a service that has passed has printed. Answered by `Notes`, since 0.6.0.
+    /// Asks what the check command of a service that has passed has printed. Answered by `Notes`,
+    /// since 0.6.0.
     AskNotes(String),
     /// Lines for the operator.
     Notes(Vec<String>),

@@ -76,8 +76,9 @@ impl LocalState {
         }
     }
 
-    /// Lets HAProxy answer the challenges of an ACME account. Ignores text that is not a thumbprint: it
-    /// comes from a less trusted process, which must not write HAProxy's configuration.
+    /// Lets HAProxy answer the challenges of an ACME account. Ignores text that is not a
+    /// thumbprint: it comes from a less trusted process, which must not write HAProxy's
+    /// configuration.
     pub fn set_account(&mut self, thumbprint: &str) {
         let is_base64 = |byte: u8| byte.is_ascii_alphanumeric() || b"-_".contains(&byte);
         if thumbprint.len() == 43 && thumbprint.bytes().all(is_base64) {

@@ -88,7 +88,8 @@ pub struct LinkSettings {
     pub autoneg: Option<bool>,
     /// The forward error correction, by its name in `ethtool`.
     pub fec: Option<String>,
-    /// Whether pause frames are sent and obeyed. Without a value they are off, if the driver can do that.
+    /// Whether pause frames are sent and obeyed. Without a value they are off, if the driver can do
+    /// that.
     pub pause: Option<bool>,
     /// The offloads to turn off, by their short names in `ethtool`.
     pub disabled_offloads: Vec<String>,

@@ -2,7 +2,8 @@
 
 use core::fmt;
 
-/// A password, token or private key, or a value that may be one. It has no `Display`, and its `Debug` hides it.
+/// A password, token or private key, or a value that may be one. It has no `Display`, and its
+/// `Debug` hides it.
 #[derive(Clone, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
 pub struct Secret(String);
 

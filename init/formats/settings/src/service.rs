@@ -96,7 +96,8 @@ pub struct Job {
     pub command: Vec<String>,
     /// The time after which it is stopped.
     pub timeout: Duration,
-    /// With this, a missed or failed run is made up, and the job is overdue when its last success is older.
+    /// With this, a missed or failed run is made up, and the job is overdue when its last success
+    /// is older.
     pub max_age: Option<Duration>,
     /// It counts as missed until it has succeeded once.
     pub begins_at_once: bool,

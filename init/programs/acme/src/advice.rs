@@ -1,5 +1,5 @@
-//! Asks the authority when it wants each certificate replaced (ARI, RFC 9773). That is how it announces
-//! a revocation.
+//! Asks the authority when it wants each certificate replaced (ARI, RFC 9773). That is how it
+//! announces a revocation.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;

@@ -1,7 +1,8 @@
-//! The program that orders and renews the proxies' certificates by ACME (RFC 8555), without privileges.
+//! The program that orders and renews the proxies' certificates by ACME (RFC 8555), without
+//! privileges.
 //!
-//! It runs on every node, and only a group's active node orders. Two active nodes would only waste an
-//! order.
+//! It runs on every node, and only a group's active node orders. Two active nodes would only waste
+//! an order.
 
 mod advice;
 mod authority;
@@ -31,7 +32,8 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>
 
 /// Interval of looks at the clock.
 const LOOK: Duration = Duration::from_secs(5);
-/// How long an order waits for another node, the disk or HAProxy. None of them may prevent a renewal.
+/// How long an order waits for another node, the disk or HAProxy. None of them may prevent a
+/// renewal.
 const PATIENCE: Duration = Duration::from_secs(40);
 
 /// The time of day in seconds since 1970.

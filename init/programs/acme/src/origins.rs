@@ -1,7 +1,8 @@
-//! Which secrets must be replaced early: the account's key, and the certificates with theirs. No I/O.
+//! Which secrets must be replaced early: the account's key, and the certificates with theirs. No
+//! I/O.
 //!
-//! Whoever has a cluster key and a disk can read the secrets of that time. So each is noted with the
-//! cluster keys under which it was made, and retired when a rotation has ended.
+//! Whoever has a cluster key and a disk can read the secrets of that time. So each is noted with
+//! the cluster keys under which it was made, and retired when a rotation has ended.
 
 use std::collections::BTreeMap;
 

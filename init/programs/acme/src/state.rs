@@ -24,8 +24,8 @@ const NONCE: usize = 12;
 /// The wait after an order. It grows fourfold with each failure: Let's Encrypt allows five an hour.
 pub(crate) const FIRST_WAIT: i64 = 60;
 const LONGEST_WAIT: i64 = 12 * 3600;
-/// The longest wait while there is no valid certificate, and the orders for which that holds: a week's.
-/// Let's Encrypt pauses an account after 1,152 failures in a row.
+/// The longest wait while there is no valid certificate, and the orders for which that holds: a
+/// week's. Let's Encrypt pauses an account after 1,152 failures in a row.
 const URGENT_WAIT: i64 = 3600;
 const URGENT_ORDERS: u32 = 7 * 24;
 /// The longest `Retry-After` that is obeyed.
@@ -37,7 +37,8 @@ pub(crate) const PEM: usize = 8 << 10;
 pub(crate) struct State {
     /// The account's private key in PKCS #8; empty before the first order.
     pub(crate) account: Vec<u8>,
-    /// By proxy. One that the file no longer has stays while there is room: the file may be an old one.
+    /// By proxy. One that the file no longer has stays while there is room: the file may be an old
+    /// one.
     pub(crate) records: BTreeMap<String, Record>,
     /// It follows the other fields.
     #[serde(skip)]

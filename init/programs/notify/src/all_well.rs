@@ -1,4 +1,5 @@
-//! The periodic message of a healthy cluster. A dead man's switch raises an alarm when it stays out.
+//! The periodic message of a healthy cluster. A dead man's switch raises an alarm when it stays
+//! out.
 
 use std::time::{Duration, Instant};
 
@@ -25,7 +26,8 @@ impl AllWell {
     /// Sends the message if it is due, the cluster is healthy, and this node is the one to send it.
     /// An overdue message is sent as soon as the cluster is healthy again.
     pub(crate) fn send_if_due(&mut self, status: &Status, now: Instant) {
-        // Only a delivery can show that this channel works again, so each node that has failed tries.
+        // Only a delivery can show that this channel works again, so each node that has failed
+        // tries.
         let is_about_channel = |problem: &Problem| {
             problem.kind() == Reason::Channel && problem.subject == self.channel
         };

@@ -16,8 +16,8 @@ pub(crate) const KEEPALIVE: Duration = Duration::from_secs(60);
 /// Between two looks for the acknowledgement of what was sent.
 pub(crate) const ACKNOWLEDGEMENT_LOOK: Duration = Duration::from_millis(20);
 
-/// A problem stays open for this long at least. By default, Alertmanager notifies nobody of an alert
-/// that ends within 30 s.
+/// A problem stays open for this long at least. By default, Alertmanager notifies nobody of an
+/// alert that ends within 30 s.
 pub(crate) const SHORTEST_PROBLEM_MS: u64 = 45_000;
 /// Between two repetitions of an open problem. Alertmanager forgets it after 5 minutes.
 pub(crate) const REPEAT: Duration = Duration::from_secs(60);
@@ -42,7 +42,8 @@ pub(crate) const BATCH: usize = 256;
 pub(crate) const LISTED: usize = 32;
 /// The longest wait for the events of the other node in a failover. Nodes exchange them every 2 s.
 pub(crate) const OTHER_SIDE_WAIT: Duration = Duration::from_secs(6);
-/// The time in which all balancers and proxies notice the loss of one machine, each by its own checks.
+/// The time in which all balancers and proxies notice the loss of one machine, each by its own
+/// checks.
 pub(crate) const SERVER_WAIT: Duration = Duration::from_secs(10);
 /// Events of two nodes within this time can belong to one incident.
 pub(crate) const SAME_INCIDENT_MS: u64 = 30_000;
@@ -101,5 +102,6 @@ pub(crate) const LOAD_PERIOD: Duration = Duration::from_secs(60);
 pub(crate) const CLOCK_STEP: u32 = 5;
 /// Between two tries to listen on an address that the node does not have yet.
 pub(crate) const REBIND: Duration = Duration::from_secs(1);
-/// Failed tries to listen before that is reported. An IPv6 address is unusable for its first seconds.
+/// Failed tries to listen before that is reported. An IPv6 address is unusable for its first
+/// seconds.
 pub(crate) const SILENT_BINDS: u32 = 5;

@@ -1,8 +1,8 @@
 //! The program for SNMP, remote syslog, and alerts by webhook and mail.
 //!
 //! PID 1 starts it without privileges, sends a [`Setup`] on descriptor 3, and restarts it when that
-//! changes. All that it knows of the cluster comes from the node's API. Each channel has a thread of
-//! its own, so a server that hangs delays no other channel.
+//! changes. All that it knows of the cluster comes from the node's API. Each channel has a thread
+//! of its own, so a server that hangs delays no other channel.
 
 mod alert;
 mod all_well;

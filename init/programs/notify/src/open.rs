@@ -1,4 +1,5 @@
-//! The one list of open problems, with what has been logged and sent about each. No I/O, and no clock.
+//! The one list of open problems, with what has been logged and sent about each. No I/O, and no
+//! clock.
 //!
 //! An event opens its problem at once. The status opens the problems that no event has reported,
 //! for example after a boot, and decides when a problem has ended.
@@ -154,7 +155,8 @@ impl Open {
         events
     }
 
-    /// Returns the paged alerts that have ended, or are due for a repetition. Without a status, none ends.
+    /// Returns the paged alerts that have ended, or are due for a repetition. Without a status,
+    /// none ends.
     pub(crate) fn due_pages(
         &mut self,
         status: Option<&Status>,
@@ -183,7 +185,8 @@ impl Open {
     }
 }
 
-/// Whether `status` still lists the problem that an event has reported, or one that follows from it.
+/// Whether `status` still lists the problem that an event has reported, or one that follows from
+/// it.
 fn is_ongoing(event: &Event, status: &Status) -> bool {
     use EventKind::{
         Failover, GroupDown, NodeDead, NodeFenced, PathDown, ServiceFailed, SplitBrain,

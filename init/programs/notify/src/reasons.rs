@@ -6,8 +6,9 @@ use kodo_api::{EventKind, Reason};
 
 use crate::limits::{LATER, SOON};
 
-/// The kind of alert for a problem, and how long the problem must last, unless an event has reported
-/// its beginning. `None` if an operator has set that state, or another node sends the alert.
+/// The kind of alert for a problem, and how long the problem must last, unless an event has
+/// reported its beginning. `None` if an operator has set that state, or another node sends the
+/// alert.
 pub(crate) fn rule(reason: Reason) -> Option<(EventKind, Duration)> {
     Some(match reason {
         Reason::Maintenance | Reason::Standby | Reason::Unmanaged | Reason::Reported => {

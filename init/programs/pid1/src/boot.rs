@@ -1,9 +1,9 @@
 //! The boot, from the first instruction to the decision loop.
 //!
 //! Owns the order. First the kernel is set to fail fast. Drivers load in a process of their own
-//! while the loader reads the cluster file. Memory is locked and the priority is real-time before the first
-//! decision. The boot waits only for the packet filter, and for the NICs that identify this machine if the kernel's
-//! command line does not name the node.
+//! while the loader reads the cluster file. Memory is locked and the priority is real-time before
+//! the first decision. The boot waits only for the packet filter, and for the NICs that identify
+//! this machine if the kernel's command line does not name the node.
 
 use std::fs;
 use std::os::fd::{IntoRawFd as _, OwnedFd};

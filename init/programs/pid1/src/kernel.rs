@@ -72,7 +72,8 @@ const SETTINGS: [(&str, &str); 37] = [
     // A service may listen on a VIP before its node has it.
     ("net/ipv4/ip_nonlocal_bind", "1"),
     ("net/ipv6/ip_nonlocal_bind", "1"),
-    // This queue discipline sends heartbeats first, and forwarded packets cannot claim their priority.
+    // This queue discipline sends heartbeats first, and forwarded packets cannot claim their
+    // priority.
     ("net/core/default_qdisc", "pfifo_fast"),
     ("net/ipv4/ip_forward_update_priority", "0"),
     // A proxy opens many connections to each server, and each program sets its own accept queue.
@@ -98,7 +99,8 @@ pub(crate) fn mount_all() -> Vec<Fault> {
     faults
 }
 
-/// Makes the kernel fail fast, and sizes its neighbour tables. Adds the errors to the log's first lines.
+/// Makes the kernel fail fast, and sizes its neighbour tables. Adds the errors to the log's first
+/// lines.
 pub(crate) fn settle(notes: &mut Vec<(Class, String)>) {
     let neighbours = kodo_processes::sizes::Sizes::of_this_machine().neighbours();
     let thresholds = ["ipv4", "ipv6"].into_iter().flat_map(|family| {

@@ -1,7 +1,7 @@
 //! PID 1 of a node: [boots](boot) the machine and runs the decision loop ([`pid1`]).
 //!
-//! `kodo-node` makes all decisions about the cluster. Whatever can block, and whatever parses complex
-//! input, runs in the processes of [the table](kodo_processes::table!).
+//! `kodo-node` makes all decisions about the cluster. Whatever can block, and whatever parses
+//! complex input, runs in the processes of [the table](kodo_processes::table!).
 
 mod boot;
 mod kernel;

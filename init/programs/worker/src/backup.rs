@@ -1,11 +1,12 @@
-//! The program in the root of a `[[backup]]`'s service. It drives restic, as a job or for `kodo backup`.
+//! The program in the root of a `[[backup]]`'s service. It drives restic, as a job or for
+//! `kodo backup`.
 //!
-//! restic stores a backup even if it could not read all files. So a backup gets the tag [`COMPLETE`] only
-//! after restic has succeeded, and the volume helper has confirmed that the snapshot was intact until
-//! then. Only such backups are listed and restored.
+//! restic stores a backup even if it could not read all files. So a backup gets the tag
+//! [`COMPLETE`] only after restic has succeeded, and the volume helper has confirmed that the
+//! snapshot was intact until then. Only such backups are listed and restored.
 //!
-//! Another tag names the volume's *series*. A volume adds only to its own series, so the empty volume of
-//! a rebuilt cluster never becomes the latest backup.
+//! Another tag names the volume's *series*. A volume adds only to its own series, so the empty
+//! volume of a rebuilt cluster never becomes the latest backup.
 
 pub(crate) mod lease;
 mod restic;
@@ -109,7 +110,8 @@ fn create() -> Outcome {
         }
         saved => saved?,
     };
-    // This exits with 0 even if it fails. An append-only repository keeps the entry without the tag too.
+    // This exits with 0 even if it fails. An append-only repository keeps the entry without the tag
+    // too.
     let tag = Call { is_quiet: true, ..Call::of(&["tag", "--json", "--add", COMPLETE, &id]) };
     tag.run(Some(&mut lease), |_| Ok(true))?;
     let is_tagged = |it: &Listed| it.is_complete() && it.original.as_ref() == Some(&id);

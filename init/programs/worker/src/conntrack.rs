@@ -1,9 +1,10 @@
-//! The conntrack process: keeps the forwarded connections of a gateway's active node in the kernels of
-//! the other nodes, so that a takeover needs no step.
+//! The conntrack process: keeps the forwarded connections of a gateway's active node in the kernels
+//! of the other nodes, so that a takeover needs no step.
 //!
-//! Each node follows each other one over an encrypted connection. An active node sends its whole table
-//! and then all changes, and a node that is not active applies and confirms each batch. The active
-//! node also lists its table regularly, and the other one looks each connection up in its own kernel.
+//! Each node follows each other one over an encrypted connection. An active node sends its whole
+//! table and then all changes, and a node that is not active applies and confirms each batch. The
+//! active node also lists its table regularly, and the other one looks each connection up in its
+//! own kernel.
 
 mod follow;
 mod message;
@@ -33,18 +34,21 @@ const PATIENCE: Duration = Duration::from_secs(10);
 /// Interval of messages when nothing changes.
 const QUIET: Duration = Duration::from_secs(2);
 
-/// Entries that the table can hold for each spacer. A part of a dump then covers about 5,000 buckets.
+/// Entries that the table can hold for each spacer. A part of a dump then covers about 5,000
+/// buckets.
 const SPACING: u64 = 1024;
 const DAY: Duration = Duration::from_secs(86_400);
 
-/// The intervals of replication. Packets extend an entry without any event, so its copy must be renewed.
+/// The intervals of replication. Packets extend an entry without any event, so its copy must be
+/// renewed.
 #[derive(Clone, Copy)]
 struct Timers {
     /// Of the check of all entries but those of TCP.
     refresh: Duration,
     /// Of the check of all entries. It is longer if the table is large.
     check: Duration,
-    /// Of a new copy of the table, which also removes entries whose end was missed. It is longer too.
+    /// Of a new copy of the table, which also removes entries whose end was missed. It is longer
+    /// too.
     recopy: Duration,
 }
 

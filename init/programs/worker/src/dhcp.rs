@@ -1,7 +1,7 @@
 //! The DHCP client of a management port: an unprivileged process around smoltcp's client.
 //!
-//! It gets a packet socket from PID 1, and reports each change of its lease. PID 1 checks the lease,
-//! and the net helper binds it.
+//! It gets a packet socket from PID 1, and reports each change of its lease. PID 1 checks the
+//! lease, and the net helper binds it.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
@@ -25,8 +25,8 @@ use crate::Outcome;
 const DISCOVER: smoltcp::time::Duration = smoltcp::time::Duration::from_secs(2);
 /// The option with the client's host name (RFC 2132, 3.14).
 const HOST_NAME: u8 = 12;
-/// The option with the vendor class (RFC 2132, 9.13). It makes every message 300 bytes long or more:
-/// relays may drop shorter ones (RFC 1542, 2.1).
+/// The option with the vendor class (RFC 2132, 9.13). It makes every message 300 bytes long or
+/// more: relays may drop shorter ones (RFC 1542, 2.1).
 const VENDOR: DhcpOption<'static> =
     DhcpOption { kind: 60, data: b"kodo high-availability node, management port" };
 /// The option with the routers, best first (RFC 2132, 3.5).

@@ -1,6 +1,7 @@
 //! The processes that answer an operator with a [stream](kodo_processes::streams).
 //!
-//! Each runs only while it has a task. A slow reader slows the task down, and one that leaves ends it.
+//! Each runs only while it has a task. A slow reader slows the task down, and one that leaves ends
+//! it.
 
 pub(crate) mod capture;
 pub(crate) mod connections;
@@ -111,7 +112,8 @@ fn begin<T: DeserializeOwned>(
     work(&task, Stream { link, attached })
 }
 
-/// Runs each task in a thread, and returns when all have ended. The reader sees an error as a cut stream.
+/// Runs each task in a thread, and returns when all have ended. The reader sees an error as a cut
+/// stream.
 fn serve<T: DeserializeOwned>(
     mut pid1: Link,
     most: usize,

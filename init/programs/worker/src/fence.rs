@@ -2,8 +2,9 @@
 //! and checks in time whether it could.
 //!
 //! Owns when the controllers are asked; [`kodo_fence`] talks to them. Their answers are outside
-//! input, so this process is unprivileged. It knows the passwords of the controllers, but no cluster
-//! key. Each order has a thread of its own, because a controller may take its whole timeout.
+//! input, so this process is unprivileged. It knows the passwords of the controllers, but no
+//! cluster key. Each order has a thread of its own, because a controller may take its whole
+//! timeout.
 
 use std::sync::Arc;
 use std::sync::mpsc::{self, Receiver, RecvTimeoutError};

@@ -29,7 +29,8 @@ use std::path::{Path, PathBuf};
 use kodo_node::io::Exit;
 use kodo_sys::process::Ended;
 
-/// Runs the calling test again in a process of its own, and returns true. In that process, returns false.
+/// Runs the calling test again in a process of its own, and returns true. In that process, returns
+/// false.
 ///
 /// Some helpers reap every child of their process, which would take the children of other tests.
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! The processes of a node beside PID 1: one static program with many names.
 //!
-//! It is a process of [the table](kodo_processes::table!), the built-in web service or its hook, the
-//! process that runs a service's agent, or the backup program. None of them makes a decision about the cluster.
+//! It is a process of [the table](kodo_processes::table!), the built-in web service or its hook,
+//! the process that runs a service's agent, or the backup program. None of them makes a decision
+//! about the cluster.
 
 mod agent;
 mod backup;

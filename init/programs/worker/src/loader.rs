@@ -1,7 +1,7 @@
 //! The loader: turns the image's cluster file into the settings with which PID 1 boots.
 //!
-//! It starts as root, to read what only the kernel and the firmware know of this machine. It is jailed
-//! in the cluster file's directory before it parses anything.
+//! It starts as root, to read what only the kernel and the firmware know of this machine. It is
+//! jailed in the cluster file's directory before it parses anything.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -79,8 +79,8 @@ struct Made {
     read: Read,
     keeps: Running,
     update: AnyUpdate,
-    /// It was made for another image, and only its history is used. It stays on the disk as it is, for a
-    /// rollback to that image.
+    /// It was made for another image, and only its history is used. It stays on the disk as it is,
+    /// for a rollback to that image.
     is_only_history: bool,
     began_at: u64,
 }
@@ -296,8 +296,9 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     Ok(Made { services, read, keeps, update, is_only_history, began_at })
 }
 
-/// Opens an update that a node has kept. Of one for another image or with a lower number, only the history
-/// and the versions that are newer than this node's are used. Also returns whether that is the history alone.
+/// Opens an update that a node has kept. Of one for another image or with a lower number, only the
+/// history and the versions that are newer than this node's are used. Also returns whether that is
+/// the history alone.
 fn kept(known: &Known, sealed: Vec<u8>, keys: &[Key]) -> Option<(AnyUpdate, bool)> {
     match AnyUpdate::kept(sealed.clone(), keys, known.active.image) {
         Err(Unopened::Replaces) => {

@@ -1,8 +1,8 @@
 //! Prepares a start inside a service's root, and then executes the service, a job or an operator's
 //! command.
 //!
-//! It fills the persistent directories and runs `before_start`, with the memory, mounts and limits of
-//! the service. If that fails, this process ends, and the svc helper sees a failed start.
+//! It fills the persistent directories and runs `before_start`, with the memory, mounts and limits
+//! of the service. If that fails, this process ends, and the svc helper sees a failed start.
 
 mod seed;
 

@@ -116,8 +116,8 @@ fn a_conflict_keeps_only_its_own_address_from_a_failover() {
     assert_eq!(pair.world.acts.last(), Some(&(1, rebind(&[0, 1, 2]).1)), "the host has gone");
 }
 
-/// The answer takes longer than the wait after the VIP's own last probe, but not as long as the start
-/// of the service.
+/// The answer takes longer than the wait after the VIP's own last probe, but not as long as the
+/// start of the service.
 #[test]
 fn a_slow_answer_during_the_start_of_services_keeps_the_vip_unbound() {
     let mut pair = Pair::new(CLUSTER);

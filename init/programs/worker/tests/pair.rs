@@ -1,5 +1,5 @@
-//! Two nodes and what lies between them: every wire, helper and service answers a millisecond later.
-//! No call of a node may ask for memory.
+//! Two nodes and what lies between them: every wire, helper and service answers a millisecond
+//! later. No call of a node may ask for memory.
 
 use std::collections::VecDeque;
 use std::time::Duration;

@@ -57,7 +57,8 @@ fn no_announcement_meets_a_closed_gate() {
     assert_eq!(world.claims, [(0, true), (1, true), (0, true)]);
 }
 
-/// The move is reversed at each of its steps, until just before the first node's service would stop.
+/// The move is reversed at each of its steps, until just before the first node's service would
+/// stop.
 #[test]
 fn reversed_move_is_prompt_and_keeps_the_running_service() {
     for delay in [0, 1, 2, 3, 4, 6, 8, 12, 50, 300, 1900].map(Duration::from_millis) {

@@ -40,8 +40,8 @@ pub enum Error {
     Orphaned,
 }
 
-/// Serves operators for ever. `fd` is the socket to PID 1, with the messages of [`kodo_processes::admin`].
-/// `kernel_log` is `/dev/kmsg`, open for reading.
+/// Serves operators for ever. `fd` is the socket to PID 1, with the messages of
+/// [`kodo_processes::admin`]. `kernel_log` is `/dev/kmsg`, open for reading.
 ///
 /// # Errors
 /// When the socket fails or PID 1 closes it.

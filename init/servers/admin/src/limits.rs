@@ -6,8 +6,8 @@ use std::time::Duration;
 pub const CONNECTIONS: usize = 32;
 /// Connections at once from one source. A browser with stuck connections closes only its own.
 pub const CONNECTIONS_PER_SOURCE: usize = 12;
-/// Longest life of a connection, unless a stream flows on it. It frees the place of a client that reads
-/// nothing.
+/// Longest life of a connection, unless a stream flows on it. It frees the place of a client that
+/// reads nothing.
 pub const CONNECTION_LIFE: Duration = Duration::from_secs(60);
 /// Time to receive a request's head.
 pub const HEAD_TIMEOUT: Duration = Duration::from_secs(5);
@@ -25,7 +25,8 @@ pub const FILE: usize = (4 << 20) + 128 * 1024;
 pub const BODIES: usize = 2 * FILE;
 /// Bytes of another node's request, which names the parts of files that it lacks.
 pub const MEMBER_BODY: usize = 64 * 1024;
-/// Time for PID 1 to answer a request that a helper carries out, without the extra time for its data.
+/// Time for PID 1 to answer a request that a helper carries out, without the extra time for its
+/// data.
 pub const FILE_TIMEOUT: Duration = Duration::from_secs(6);
 /// Time for the storage helper to answer. A disk may have to spin up first.
 pub const DISK_TIMEOUT: Duration = kodo_api::MOST_EXTRA_TIME;

@@ -235,7 +235,8 @@ impl Node {
         timeout(limit, asked).await.unwrap_or(Err(NoAnswer::Silent))
     }
 
-    /// Passes answers on to the waiting requests, until PID 1 sends other settings or closes the socket.
+    /// Passes answers on to the waiting requests, until PID 1 sends other settings or closes the
+    /// socket.
     pub(crate) async fn pump(&self, current: &AdminConfig) -> Result<AdminConfig, Error> {
         let mut buffer = vec![0; DATAGRAM + 1];
         loop {

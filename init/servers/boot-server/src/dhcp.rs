@@ -53,7 +53,8 @@ impl Method {
     }
 }
 
-/// Whether the client is an iPXE that can fetch and boot a kernel by HTTP. Small builds, such as VirtualBox's, cannot.
+/// Whether the client is an iPXE that can fetch and boot a kernel by HTTP. Small builds, such as
+/// VirtualBox's, cannot.
 fn can_use_http(request: &Request<'_>, method: Method) -> bool {
     // From iPXE's `features.h`.
     const HTTP: u8 = 0x13;

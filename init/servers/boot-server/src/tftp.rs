@@ -222,7 +222,8 @@ impl Transfer {
                 };
                 match buffer[..length] {
                     [0, ERROR, ..] => return Ok(None),
-                    // Answering an old acknowledgement would double all traffic (RFC 1123, 4.2.3.1).
+                    // Answering an old acknowledgement would double all traffic (RFC 1123,
+                    // 4.2.3.1).
                     [0, ACK, high, low] => {
                         if let Some(number) = (first..=last).find(|n| on_wire(*n) == [high, low]) {
                             return Ok(Some(number));

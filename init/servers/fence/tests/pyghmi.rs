@@ -1,5 +1,5 @@
-//! IPMI against pyghmi's server, which OpenStack's VirtualBMC is built on. It answers every proposal
-//! with cipher suite 3, and draws a new random number for each RAKP 1.
+//! IPMI against pyghmi's server, which OpenStack's VirtualBMC is built on. It answers every
+//! proposal with cipher suite 3, and draws a new random number for each RAKP 1.
 
 use std::io::{BufRead as _, BufReader};
 use std::net::{Ipv4Addr, SocketAddr, UdpSocket};

@@ -1,14 +1,15 @@
 //! Finds the certificates among a service's files that near their end.
 //!
-//! A health check sees at most one certificate, and none if it is plain HTTP. A certificate counts only
-//! if the service has its key too, so that those of authorities and clients cause no warning.
+//! A health check sees at most one certificate, and none if it is plain HTTP. A certificate counts
+//! only if the service has its key too, so that those of authorities and clients cause no warning.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
 use kodo_transport::tls::{Identity, Validity};
 
-/// Warn only with fewer days left. ACME clients renew a service's certificate 30 days before its end.
+/// Warn only with fewer days left. ACME clients renew a service's certificate 30 days before its
+/// end.
 const SOON: i64 = 14;
 /// Largest file that is read. A chain with its key is far smaller.
 const FILE_MAX: u64 = 64 << 10;

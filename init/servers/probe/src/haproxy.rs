@@ -1,5 +1,5 @@
-//! Queries the read-only command sockets of a proxy's HAProxy: the worker's, which answers even at the
-//! limit of connections, and the master's, which reaches the workers from before a reload.
+//! Queries the read-only command sockets of a proxy's HAProxy: the worker's, which answers even at
+//! the limit of connections, and the master's, which reaches the workers from before a reload.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};

@@ -179,8 +179,8 @@ async fn exchange(address: SocketAddr, datagram: &[u8]) -> io::Result<Vec<u8>> {
     Ok(answer)
 }
 
-/// A recursive query for the address of a name (RFC 1035, 4.1). That for the root is not recursive, so
-/// that a resolver answers it without the internet.
+/// A recursive query for the address of a name (RFC 1035, 4.1). That for the root is not recursive,
+/// so that a resolver answers it without the internet.
 fn query(name: Option<&str>) -> Vec<u8> {
     let mut query = vec![b'k', b'o', name.is_some().into(), 0, 0, 1, 0, 0, 0, 0, 0, 0];
     for label in name.unwrap_or_default().split_terminator('.') {

@@ -50,7 +50,8 @@ pub struct Future {
     changed: Vec<bool>,
     /// An instance that has just failed and is restarting.
     crashed: Option<(GroupId, NodeId)>,
-    /// For each group with a mirrored volume, the replicas that can prove alone that they are current.
+    /// For each group with a mirrored volume, the replicas that can prove alone that they are
+    /// current.
     current: Vec<NodeSet>,
     /// Nothing was placed yet, so a group without a place must be reported.
     fresh: bool,

@@ -30,8 +30,8 @@ impl Source {
         Ok(Source { head: channel.receive()?, channel })
     }
 
-    /// Replaces `current`, which contains `own`, as a whole or not at all. A file that has changed there
-    /// meanwhile is an error, unless the fetch is `lenient`.
+    /// Replaces `current`, which contains `own`, as a whole or not at all. A file that has changed
+    /// there meanwhile is an error, unless the fetch is `lenient`.
     pub(crate) fn fetch(
         &mut self,
         current: &Path,

@@ -2,8 +2,8 @@
 //!
 //! The owner lists the files in every round, and offers them as a new *version* when they have come
 //! to rest. The other nodes copy that version, so files go one way only. Before a node becomes the
-//! owner it copies the newest version that any node has: a node that has just started, with an empty
-//! directory, erases nothing.
+//! owner it copies the newest version that any node has: a node that has just started, with an
+//! empty directory, erases nothing.
 
 pub mod channel;
 mod fetch;

@@ -19,8 +19,8 @@ pub(crate) enum Request {
     Head,
     /// Answered by `Some` of each path and entry, and then `None`.
     Listing,
-    /// Answered by the chunks of this file, an empty one, and whether it could be read. The flag asks
-    /// for all that it has now, instead of the listed length.
+    /// Answered by the chunks of this file, an empty one, and whether it could be read. The flag
+    /// asks for all that it has now, instead of the listed length.
     File(Vec<u8>, bool),
 }
 
@@ -48,8 +48,8 @@ pub(crate) struct Server {
 }
 
 impl Server {
-    /// Serves the files below `root` from now on. Hosts other than the `peers` get only a few connections:
-    /// a node with several addresses may call from another one.
+    /// Serves the files below `root` from now on. Hosts other than the `peers` get only a few
+    /// connections: a node with several addresses may call from another one.
     pub(crate) fn start(listener: TcpListener, root: PathBuf, peers: Vec<IpAddr>) -> Arc<Server> {
         let server = Arc::new(Server { root, offer: Mutex::default() });
         let own = Arc::clone(&server);

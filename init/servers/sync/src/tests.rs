@@ -186,7 +186,8 @@ fn no_path_leaves_the_directory() {
     }
 }
 
-/// A host in the path connects the caller to another port, with or without the marks of this release.
+/// A host in the path connects the caller to another port, with or without the marks of this
+/// release.
 #[test]
 fn diverted_connection_gets_no_files() {
     let (mut a, mut b, _home) = pair();

@@ -184,7 +184,8 @@ impl Body for Tracked {
     }
 }
 
-/// Serves one connection. Once the sender of `closed` is dropped, it ends after the current request.
+/// Serves one connection. Once the sender of `closed` is dropped, it ends after the current
+/// request.
 async fn converse(
     stream: TcpStream,
     site: Arc<Site>,

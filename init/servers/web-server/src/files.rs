@@ -137,7 +137,8 @@ impl Content {
     }
 }
 
-/// Reads the next chunk of `left`. Fails if the file has become shorter, so that the client notices.
+/// Reads the next chunk of `left`. Fails if the file has become shorter, so that the client
+/// notices.
 pub(crate) fn read(file: &File, left: &mut Range<u64>) -> io::Result<Bytes> {
     let wanted = usize::try_from(left.end - left.start).unwrap_or(usize::MAX);
     let mut chunk = vec![0; wanted.min(limits::CHUNK)];

@@ -10,9 +10,10 @@ use crate::spec::{Death, Hang, Limits, Network, Privileges, Reads, Share, Spec, 
 /// Passes the rows of the table to a macro. A row has:
 ///
 /// - the variant of [`Process`];
-/// - in parentheses the function of the worker program that runs it, unless it has a program of its own;
-/// - in brackets the function of the worker program that makes its settings, unless PID 1 needs those
-///   too. It runs while that function returns some, and is restarted when they change;
+/// - in parentheses the function of the worker program that runs it, unless it has a program of its
+///   own;
+/// - in brackets the function of the worker program that makes its settings, unless PID 1 needs
+///   those too. It runs while that function returns some, and is restarted when they change;
 /// - its [`Spec`].
 #[macro_export]
 macro_rules! table {

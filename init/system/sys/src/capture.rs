@@ -155,14 +155,16 @@ impl Ring {
         bind(&ring.socket, link, filter::ALL_TYPES).map(|()| ring)
     }
 
-    /// Calls `each` for the packets of the next block. Returns false if none has come within `patience`.
+    /// Calls `each` for the packets of the next block. Returns false if none has come within
+    /// `patience`.
     pub fn read(
         &mut self,
         patience: Duration,
         mut each: impl FnMut(Packet<'_>) -> Result<()>,
     ) -> Result<bool> {
         let start = self.memory.wrapping_add((self.next_block * BLOCK) as usize);
-        // SAFETY: the word is aligned, lies in the mapping, and is how the kernel and this process pass the block.
+        // SAFETY: the word is aligned, lies in the mapping, and is how the kernel and this process
+        // pass the block.
         let status = unsafe { AtomicU32::from_ptr(start.wrapping_add(BLOCK_STATUS).cast()) };
         let is_ours = || status.load(Ordering::Acquire) & libc::TP_STATUS_USER != 0;
         if !is_ours() {
@@ -176,7 +178,8 @@ impl Ring {
                 return Ok(false);
             }
         }
-        // SAFETY: the block lies in the mapping, and the kernel leaves it alone until its status is reset.
+        // SAFETY: the block lies in the mapping, and the kernel leaves it alone until its status is
+        // reset.
         let block = unsafe { std::slice::from_raw_parts(start, BLOCK as usize) };
         let mut at = u32_at(block, BLOCK_FIRST) as usize;
         for _ in 0..u32_at(block, BLOCK_PACKETS) {

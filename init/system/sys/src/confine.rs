@@ -116,10 +116,10 @@ const WRITE: CapabilitySet = CapabilitySet::DAC_OVERRIDE
     .union(CapabilitySet::FOWNER)
     .union(CapabilitySet::FSETID);
 
-/// Confines the calling process to its working directory for good: that becomes its root. It loses the
-/// network, and becomes an unprivileged user that keeps only the capabilities for `access`. The filter
-/// must refuse `open_by_handle_at`. The process must be root and single-threaded, and must exit if this
-/// fails.
+/// Confines the calling process to its working directory for good: that becomes its root. It loses
+/// the network, and becomes an unprivileged user that keeps only the capabilities for `access`. The
+/// filter must refuse `open_by_handle_at`. The process must be root and single-threaded, and must
+/// exit if this fails.
 pub fn jail(user: u32, access: Access, filter: &Filter) -> Result<()> {
     leave_network()?;
     rustix::process::chroot(c".")?;

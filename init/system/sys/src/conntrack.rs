@@ -1,7 +1,7 @@
 //! The kernel's tracked connections (`linux/netfilter/nfnetlink_conntrack.h`).
 //!
-//! An entry has the fields that conntrackd replicates, except those of helpers, zones, labels and the
-//! SYN proxy, which no rule of kodo uses, and the states of SCTP and DCCP.
+//! An entry has the fields that conntrackd replicates, except those of helpers, zones, labels and
+//! the SYN proxy, which no rule of kodo uses, and the states of SCTP and DCCP.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;
@@ -33,8 +33,9 @@ const CONFIRMED: u32 = 0b1000;
 /// `IPS_FIXED_TIMEOUT`: packets do not change the timeout.
 const FIXED_TIMEOUT: u32 = 0x400;
 const GRE: u8 = 47;
-/// The kernel gives an entry of GRE that it did not make itself a timeout of 0 at its first packet. So
-/// a copy gets these fixed seconds. Afterwards, the next packet that the rules admit makes a new entry.
+/// The kernel gives an entry of GRE that it did not make itself a timeout of 0 at its first packet.
+/// So a copy gets these fixed seconds. Afterwards, the next packet that the rules admit makes a new
+/// entry.
 const GRE_TIMEOUT: u32 = 86_400;
 /// The number of TCP.
 pub const TCP: u8 = 6;
@@ -48,7 +49,8 @@ const CLOSE: u8 = 8;
 const TCP_STATE: u16 = 1;
 const TCP_SCALES: [u16; 2] = [2, 3];
 const TCP_FLAGS: [u16; 2] = [4, 5];
-/// `IP_CT_TCP_FLAG_WINDOW_SCALE`, and `IP_CT_TCP_FLAG_BE_LIBERAL`, because the sequence numbers are unknown.
+/// `IP_CT_TCP_FLAG_WINDOW_SCALE`, and `IP_CT_TCP_FLAG_BE_LIBERAL`, because the sequence numbers are
+/// unknown.
 const SCALED_AND_LIBERAL: u8 = 1 | 8;
 /// The largest window scale (RFC 7323, 2.3). With too small a one, a burst would lie outside the
 /// window, and the entry would keep the short timeout for unacknowledged data for good.
@@ -81,8 +83,8 @@ enum Direction {
     Reply,
 }
 
-/// One direction of a connection. The identifier of a ping is the port of its client. Protocols without
-/// ports have port 0.
+/// One direction of a connection. The identifier of a ping is the port of its client. Protocols
+/// without ports have port 0.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize)]
 pub struct Tuple {
     /// The packets' source.
@@ -348,11 +350,12 @@ impl Table {
         self.apply(&missing).map(|()| missing.len())
     }
 
-    /// Adds or renews entries that no packet matches, that no flush removes, and that are never listed.
+    /// Adds or renews entries that no packet matches, that no flush removes, and that are never
+    /// listed.
     ///
-    /// The kernel cannot be preempted while it fills one part of a dump (`ctnetlink_dump_table`). If few
-    /// entries match, that is a walk of the whole table, which takes longer than a deadtime on a large
-    /// machine. Spacers match every dump, so a part ends after about 20 of them.
+    /// The kernel cannot be preempted while it fills one part of a dump (`ctnetlink_dump_table`).
+    /// If few entries match, that is a walk of the whole table, which takes longer than a deadtime
+    /// on a large machine. Spacers match every dump, so a part ends after about 20 of them.
     pub fn add_spacers(&mut self, count: u16, lifetime: Duration) -> Result<()> {
         const NOWHERE: [u8; 4] = [127, 255, 255, 254];
         let timeout = lifetime.as_secs().try_into().unwrap_or(u32::MAX);

@@ -214,8 +214,8 @@ pub fn trim(path: &Path, range: &Range<u64>) -> Result<u64> {
 }
 
 /// The bytes that an unprivileged user can still write to the file system at a path, and the used
-/// percentage of such a user's blocks or of the inodes, whichever is higher. `borrowed` bytes count as
-/// free.
+/// percentage of such a user's blocks or of the inodes, whichever is higher. `borrowed` bytes count
+/// as free.
 pub fn space(path: &Path, borrowed: u64) -> Result<(u64, u8)> {
     let found = rustix::fs::statvfs(path)?;
     let share = |used: u64, free: u64| (used * 100).checked_div(used + free).unwrap_or(0);

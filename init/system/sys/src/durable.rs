@@ -1,5 +1,5 @@
-//! The inode flag for synchronous writes (`FS_SYNC_FL`, ioctl_iflags(2)). In ext4 and XFS, new files and
-//! directories inherit it.
+//! The inode flag for synchronous writes (`FS_SYNC_FL`, ioctl_iflags(2)). In ext4 and XFS, new
+//! files and directories inherit it.
 
 use std::io::ErrorKind;
 use std::os::fd::OwnedFd;

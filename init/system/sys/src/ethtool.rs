@@ -1,4 +1,5 @@
-//! The link settings, offloads, queues and rings of a NIC (`linux/ethtool.h`). Each call takes the kernel's RTNL lock.
+//! The link settings, offloads, queues and rings of a NIC (`linux/ethtool.h`). Each call takes the
+//! kernel's RTNL lock.
 
 use std::io::ErrorKind;
 use std::os::fd::AsRawFd as _;
@@ -53,7 +54,8 @@ fn call(link: &str, command: u32, mut argument: Argument) -> Result<Argument> {
     let mut request = Request { name: [0; 16], data: argument.as_mut_ptr(), padding: [0; 16] };
     let name = request.name[..15].get_mut(..link.len()).ok_or(ErrorKind::InvalidInput)?;
     name.copy_from_slice(link.as_bytes());
-    // SAFETY: the request has the layout of ifreq, and points to as many bytes as any of this module's commands uses.
+    // SAFETY: the request has the layout of ifreq, and points to as many bytes as any of this
+    // module's commands uses.
     crate::check(unsafe { libc::ioctl(socket.as_raw_fd(), libc::SIOCETHTOOL, &raw mut request) })?;
     Ok(argument)
 }
@@ -82,8 +84,9 @@ pub fn autoneg(link: &str) -> Option<bool> {
     Some(autoneg != 0)
 }
 
-/// Sets the speed with full duplex, and autonegotiation. This uses netlink (`linux/ethtool_netlink.h`), because
-/// only there the kernel limits the advertised modes to that speed.
+/// Sets the speed with full duplex, and autonegotiation. This uses netlink
+/// (`linux/ethtool_netlink.h`), because only there the kernel limits the advertised modes to that
+/// speed.
 pub fn set_speed(
     link: &str,
     speed: Option<u32>,

@@ -25,7 +25,8 @@ pub struct Borrowed {
     pub extents: Vec<Range<u64>>,
 }
 
-/// Allocates `bytes` in the file system of `directory`, and returns at most `limit` of their extents.
+/// Allocates `bytes` in the file system of `directory`, and returns at most `limit` of their
+/// extents.
 pub fn borrow(directory: &Path, bytes: u64, limit: u16) -> Result<Borrowed> {
     let flags = OFlags::TMPFILE | OFlags::RDWR | OFlags::CLOEXEC;
     let file = rustix::fs::open(directory, flags, Mode::empty())?;

@@ -19,8 +19,9 @@ pub enum Traffic {
         /// The UDP port, where heartbeats use one.
         udp: Option<u16>,
     },
-    /// Echo replies of both families, and UDP to this port. A socket for IPv4 alone would cost more:
-    /// it comes after the kernel's IP stack, which must then copy each packet that it changes.
+    /// Echo replies of both families, and UDP to this port. A socket for IPv4 alone would cost
+    /// more: it comes after the kernel's IP stack, which must then copy each packet that it
+    /// changes.
     Replies(u16),
     /// ARP.
     Arp,
@@ -34,7 +35,8 @@ pub enum Traffic {
 pub(crate) const ALL_TYPES: u16 = 3;
 
 impl Traffic {
-    /// The EtherType to bind its socket to. Frames of other types then do not even reach the filter.
+    /// The EtherType to bind its socket to. Frames of other types then do not even reach the
+    /// filter.
     pub(crate) fn ethertype(self) -> u16 {
         match self {
             Traffic::Heartbeats { ethertype, udp: None, .. } => ethertype,
@@ -70,8 +72,8 @@ const VLAN_TAG_PRESENT: u32 = 0xffff_f000 + 48;
 /// `SKF_AD_VLAN_TAG`. With VLAN 0, a tag carries only a priority, and the frame counts as untagged.
 const VLAN_TAG: u32 = 0xffff_f000 + 44;
 
-/// `SKF_AD_PKTTYPE` and `SKF_AD_IFINDEX`. A socket for one EtherType gets a frame after the kernel has
-/// removed its tag. It is then marked `PACKET_OTHERHOST`, or has the index of the VLAN's link.
+/// `SKF_AD_PKTTYPE` and `SKF_AD_IFINDEX`. A socket for one EtherType gets a frame after the kernel
+/// has removed its tag. It is then marked `PACKET_OTHERHOST`, or has the index of the VLAN's link.
 const PACKET_TYPE: u32 = 0xffff_f000 + 4;
 const LINK: u32 = 0xffff_f000 + 8;
 const OTHER_HOST: u32 = 3;
@@ -146,8 +148,8 @@ pub(crate) fn program(link: u32, traffic: Traffic) -> [Instruction; 33] {
 }
 
 /// Builds the filter of a packet capture. It drops packets of other links than `links`, IPv4 to
-/// `without_hosts`, and TCP from or to `without_port`. The user's program `own` decides on the rest; if it is empty, all are
-/// accepted. At most `snap_length` bytes of a packet are kept.
+/// `without_hosts`, and TCP from or to `without_port`. The user's program `own` decides on the
+/// rest; if it is empty, all are accepted. At most `snap_length` bytes of a packet are kept.
 pub(crate) fn for_capture(
     links: &[u32],
     without_port: u16,

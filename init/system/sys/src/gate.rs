@@ -47,7 +47,8 @@ struct Slot {
     neighbour: AtomicU64,
     /// Not zero if segments without any socket belong to a balancer.
     balanced: AtomicU64,
-    /// Until this time, ARP and neighbour advertisements for the VIP go out, even if nothing else passes.
+    /// Until this time, ARP and neighbour advertisements for the VIP go out, even if nothing else
+    /// passes.
     announced: AtomicU64,
 }
 
@@ -189,8 +190,8 @@ impl Gate {
         }
     }
 
-    /// Drops the SYNs to these ports, of which there must be one: those that arrive for a VIP at the
-    /// `nics`, and those from this machine.
+    /// Drops the SYNs to these ports, of which there must be one: those that arrive for a VIP at
+    /// the `nics`, and those from this machine.
     pub fn defer(&self, ports: &[Deferred], nics: &[u32]) -> Result<Deferral> {
         const LOOPBACK: u32 = 1;
         let load = |hook| bpf::load(&program::deferral(hook, self.tables(), ports));

@@ -65,8 +65,8 @@ pub fn unique() -> Result<u64> {
     Ok(u64::from_le_bytes(bytes))
 }
 
-/// Random bytes for keys and nonces. Waits until the kernel's generator is seeded, so PID 1 must not
-/// call it.
+/// Random bytes for keys and nonces. Waits until the kernel's generator is seeded, so PID 1 must
+/// not call it.
 pub fn random<const N: usize>() -> Result<[u8; N]> {
     const { assert!(N <= 256, "the kernel returns this many in full") };
     let mut bytes = [0u8; N];

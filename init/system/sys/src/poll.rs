@@ -118,8 +118,8 @@ impl Poller {
         Ok(epoll::delete(&self.fd, source)?)
     }
 
-    /// Waits until a source is ready, or for `timeout` (`None`: for ever). A signal does not end the
-    /// wait, so no event means that the time has passed.
+    /// Waits until a source is ready, or for `timeout` (`None`: for ever). A signal does not end
+    /// the wait, so no event means that the time has passed.
     pub fn wait(&self, ready: &mut Ready, timeout: Option<Duration>) -> Result<()> {
         let began = timeout.map(|_| Instant::now());
         let mut left = timeout;

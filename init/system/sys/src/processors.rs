@@ -40,7 +40,8 @@ pub fn online() -> Processors {
 #[must_use]
 pub fn near(nic: &str) -> Option<Processors> {
     let read = |file| std::fs::read_to_string(format!("/sys/class/net/{nic}/device/{file}")).ok();
-    // The device of a virtio NIC lies below its PCI device. -1 means that the firmware names no node.
+    // The device of a virtio NIC lies below its PCI device. -1 means that the firmware names no
+    // node.
     let node =
         read("numa_node").or_else(|| read("../numa_node"))?.trim().parse().unwrap_or(0_usize);
     let own = listed(format!("/sys/devices/system/node/node{node}/cpulist"));

@@ -1,8 +1,8 @@
 //! Persistent reservations of SCSI and NVMe disks (`Documentation/block/pr.rst`).
 //!
 //! The type is always Write Exclusive: everybody may read, and only the holder may write. Under the
-//! "registrants only" types every machine with a registered key may. Any call may block for as long as
-//! the disk does.
+//! "registrants only" types every machine with a registered key may. Any call may block for as long
+//! as the disk does.
 
 use std::os::fd::{AsRawFd as _, OwnedFd};
 use std::path::Path;

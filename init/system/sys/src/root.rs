@@ -66,8 +66,8 @@ pub struct Root {
     pub read_only_proc: bool,
 }
 
-/// A file in a root that takes the place of `/proc/cgroups`, if it exists. Linux 6.12 leaves `memory`
-/// out of that list, and Java before 25 then ignores its cgroup (JDK-8347811).
+/// A file in a root that takes the place of `/proc/cgroups`, if it exists. Linux 6.12 leaves
+/// `memory` out of that list, and Java before 25 then ignores its cgroup (JDK-8347811).
 pub const CONTROLLERS: &CStr = c"/usr/lib/kodo/cgroups";
 
 /// The child's `/dev`: name, major and minor number (`Documentation/admin-guide/devices.txt`).

@@ -17,7 +17,8 @@ pub fn real_time(priority: u8) -> Result<()> {
     Ok(())
 }
 
-/// Lowers the priority of this thread, and of what it starts: others get nine tenths of the processor if they need it.
+/// Lowers the priority of this thread, and of what it starts: others get nine tenths of the
+/// processor if they need it.
 pub fn yield_to_others() -> Result<()> {
     rustix::process::setpriority_process(None, 10)?;
     Ok(())

@@ -137,8 +137,8 @@ pub fn connections(patience: Duration, mut each: impl FnMut(Socket)) -> Result<(
 
 /// Whether a request may be under way on a connection whose local end is `selected`.
 ///
-/// That is so while data waits, while the client has sent last, and for a second after the last answer.
-/// A client that has sent nothing in its first seconds has only connected in advance.
+/// That is so while data waits, while the client has sent last, and for a second after the last
+/// answer. A client that has sent nothing in its first seconds has only connected in advance.
 pub fn has_requests(patience: Duration, selected: impl Fn(SocketAddr) -> bool) -> Result<bool> {
     const PAUSE_MS: u32 = 1000;
     let mut found = false;
@@ -149,7 +149,8 @@ pub fn has_requests(patience: Duration, selected: impl Fn(SocketAddr) -> bool) -
             _ if socket.state == State::Closed => 1 << message[STATE] == SYN_RECEIVED,
             Some((sent, _)) if socket.read == 0 => sent < 2 * PAUSE_MS,
             Some((sent, _)) if socket.written == 0 || sent < PAUSE_MS => true,
-            // Both in one tick of the kernel's clock. A later acknowledgement shows that the answer was last.
+            // Both in one tick of the kernel's clock. A later acknowledgement shows that the answer
+            // was last.
             Some((sent, received)) if received == sent => age(LAST_ACKNOWLEDGED) == Some(sent),
             Some((sent, received)) => received < sent,
             None => false,

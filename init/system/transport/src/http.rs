@@ -41,8 +41,8 @@ impl Response {
     }
 }
 
-/// Sends one request, and reads a body of up to `limit` bytes. With 0, the body is not awaited. After a
-/// complete body, the stream can take another request.
+/// Sends one request, and reads a body of up to `limit` bytes. With 0, the body is not awaited.
+/// After a complete body, the stream can take another request.
 pub async fn send(
     stream: impl AsyncRead + AsyncWrite + Unpin,
     request: Request<impl Into<Bytes>>,

@@ -1,7 +1,7 @@
 //! PostgreSQL on DRBD, nginx and a VIP: under Debian's Pacemaker and Corosync, and under kodo.
 //!
-//! Pacemaker's fence device answers at once, and its DRBD has no fencing handler. Its resource agents are
-//! Debian's, which poll once a second.
+//! Pacemaker's fence device answers at once, and its DRBD has no fencing handler. Its resource
+//! agents are Debian's, which poll once a second.
 
 use std::fmt;
 use std::path::Path;

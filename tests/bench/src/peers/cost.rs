@@ -1,5 +1,6 @@
-//! The instructions that the active node executes under saturation, beside keepalived's. Unlike a rate,
-//! that number depends little on the emulator and on the host's load. It does not show cache misses.
+//! The instructions that the active node executes under saturation, beside keepalived's. Unlike a
+//! rate, that number depends little on the emulator and on the host's load. It does not show cache
+//! misses.
 
 mod pairs;
 mod report;
@@ -28,13 +29,14 @@ const WARM_UP: Duration = Duration::from_secs(2);
 /// The entries with which the guest fills its table.
 const ENTRIES: u64 = 500_000;
 
-/// What can be measured: kodo, keepalived as Debian installs it, and keepalived after an expert's tuning.
+/// What can be measured: kodo, keepalived as Debian installs it, and keepalived after an expert's
+/// tuning.
 pub const SIDES: [&str; 3] = ["kodo", "keepalived", "tuned"];
 /// The image that another `kodo` command builds.
 const OTHER: &str = "other";
 
-/// Measures some of [`PAIRS`] and [`SIDES`] in turn, so many times, and also the image of the command
-/// `beside`. `target` has the checkout's build results.
+/// Measures some of [`PAIRS`] and [`SIDES`] in turn, so many times, and also the image of the
+/// command `beside`. `target` has the checkout's build results.
 pub fn run(
     times: usize,
     pairs: &[String],

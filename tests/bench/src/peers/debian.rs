@@ -1,5 +1,5 @@
-//! A pair of Debian machines with systemd, on the kernel and the hardware of kodo's nodes. Their root
-//! disk forgets its changes at each power-off.
+//! A pair of Debian machines with systemd, on the kernel and the hardware of kodo's nodes. Their
+//! root disk forgets its changes at each power-off.
 
 use std::path::Path;
 use std::process::Command;
@@ -71,7 +71,8 @@ impl Debian {
         Ok(Debian(Lab::with(boot, options)?))
     }
 
-    /// Boots a pair with plain DRBD and no cluster manager. node1 has the VIP, and runs this command.
+    /// Boots a pair with plain DRBD and no cluster manager. node1 has the VIP, and runs this
+    /// command.
     pub(super) fn serving(command: &str, target: &Path, options: Options) -> Result<Debian> {
         let debian = Debian::new("plain", &[], target, options)?;
         let booted = debian.0.mark();

@@ -1,5 +1,5 @@
-//! The failover of the WordPress example, from the power loss to the next front page. Its limit is `deadtime`
-//! plus the time in which MariaDB recovers on a Debian machine that does nothing else.
+//! The failover of the WordPress example, from the power loss to the next front page. Its limit is
+//! `deadtime` plus the time in which MariaDB recovers on a Debian machine that does nothing else.
 
 use std::fmt;
 use std::path::{Path, PathBuf};

@@ -68,7 +68,8 @@ impl Counter {
     }
 }
 
-/// Bytes of a record of the plugin: a block's address, its length, and how often each processor ran it.
+/// Bytes of a record of the plugin: a block's address, its length, and how often each processor ran
+/// it.
 const RECORD: usize = 8 * (2 + PROCESSORS);
 const PROCESSORS: usize = 4;
 
@@ -230,7 +231,8 @@ impl Layout {
         layout
     }
 
-    /// The functions with the most instructions, with the kernel as one, and then those of the kernel.
+    /// The functions with the most instructions, with the kernel as one, and then those of the
+    /// kernel.
     pub(super) fn busiest(&self, counts: &Counts) -> Vec<(String, f64)> {
         let mut lists = <[BTreeMap<String, f64>; 2]>::default();
         for ((_, address), count) in counts {

@@ -1,7 +1,7 @@
 //! The rates of kodo's balancer and proxy beside keepalived's and a plain HAProxy.
 //!
-//! An emulator's speed drifts, so the pairs take turns, and keepalived runs twice in each round: the
-//! ratio of its two runs shows what is chance.
+//! An emulator's speed drifts, so the pairs take turns, and keepalived runs twice in each round:
+//! the ratio of its two runs shows what is chance.
 
 use std::fmt;
 use std::time::Duration;

@@ -57,8 +57,8 @@ impl Setup {
         Duration::from_millis(if self == Self::Fast { 10 } else { 100 })
     }
 
-    /// The longest stall of the active node, in milliseconds, that keepalived and kodo always survive. It
-    /// may begin just before a heartbeat. `file` is kodo's cluster file.
+    /// The longest stall of the active node, in milliseconds, that keepalived and kodo always
+    /// survive. It may begin just before a heartbeat. `file` is kodo's cluster file.
     pub(super) fn stalls(self, file: &Path) -> Result<(u64, u64)> {
         let text = std::fs::read_to_string(file)?;
         let cluster = kodo_config::Cluster::parse("", &text, &kodo_config::secrets::beside(file));

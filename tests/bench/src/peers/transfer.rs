@@ -1,7 +1,9 @@
-//! The instructions of a node for each MB of a deploy, an export and an update, beside tar over ssh.
+//! The instructions of a node for each MB of a deploy, an export and an update, beside tar over
+//! ssh.
 //!
-//! Use QEMU 10 or later. An older one lacks the SHA instructions of current processors, or counts each byte of
-//! a copy as an instruction. QEMU 10 shares translated code between processes, so the profile mixes up their names.
+//! Use QEMU 10 or later. An older one lacks the SHA instructions of current processors, or counts
+//! each byte of a copy as an instruction. QEMU 10 shares translated code between processes, so the
+//! profile mixes up their names.
 
 use std::fmt;
 use std::io::{BufRead as _, BufReader, Read as _};
@@ -161,7 +163,8 @@ fn update(counter: &Counter, hardware: impl Fn(&mut Options)) -> Result<Counts> 
     counts
 }
 
-/// The instructions for each MB that a Debian receives and writes to its disk, and for each that it sends.
+/// The instructions for each MB that a Debian receives and writes to its disk, and for each that it
+/// sends.
 fn ssh(counter: &Counter, home: &Path, target: &Path, options: Options) -> Result<[f64; 2]> {
     Command::new("ssh-keygen")
         .args(["-qN", "", "-t", "ed25519", "-f", "key"])

@@ -1,5 +1,5 @@
-//! The examples beside a Debian pair that an administrator has tuned: the same kernel, packages, machines and
-//! data, on plain DRBD. The pair that is not measured is paused.
+//! The examples beside a Debian pair that an administrator has tuned: the same kernel, packages,
+//! machines and data, on plain DRBD. The pair that is not measured is paused.
 
 use std::fmt;
 use std::path::Path;
@@ -155,8 +155,8 @@ fn compare(
     let mut options = Options::default();
     hardware(&mut options);
     counter.attach(&mut options);
-    // Of two idle periods, the quieter one counts: an application may still load its code in the first,
-    // and a database may still write its data in the second.
+    // Of two idle periods, the quieter one counts: an application may still load its code in the
+    // first, and a database may still write its data in the second.
     let prepare = |lab: &Lab, client: &Host, node: &str| -> Result<Meter<'_>> {
         let before = Meter::new(counter, lab, node, IDLE)?;
         row.workload.prepare(client)?;

@@ -1,10 +1,11 @@
 //! A web service that keeps numbered records in `/data`, for scenarios with volumes.
 //!
 //! `/add/NUMBER` answers with the number when the record is on the disk. `/all` answers with all
-//! records, one a line. `/rate` measures synchronous writes per second, as the argument `rate` does.
-//! `/fill` writes 256 MiB, and `/overwrite/ordered` and `/overwrite/random` measure writes to those.
-//! `/upload/NUMBER/KIBIBYTES` and `/delete/NUMBER` change a file in `uploads`,
-//! and `/uploads` lists those that are whole, as the argument `uploads` does. Any other argument is the port.
+//! records, one a line. `/rate` measures synchronous writes per second, as the argument `rate`
+//! does. `/fill` writes 256 MiB, and `/overwrite/ordered` and `/overwrite/random` measure writes to
+//! those. `/upload/NUMBER/KIBIBYTES` and `/delete/NUMBER` change a file in `uploads`, and
+//! `/uploads` lists those that are whole, as the argument `uploads` does. Any other argument is the
+//! port.
 
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, BufRead, BufReader, Write};

@@ -6,7 +6,8 @@
 //! connections and never answers again), hangs while it forks without end (`/bomb`), uses up all
 //! memory (`/eat`), fills `/tmp` (`/fill`), and deletes the files that were prepared for it
 //! (`/forget`). TERM ends it, unless the argument is `stubborn`. A successful attempt does no harm:
-//! it only opens its target. `/connect/ADDRESS`, `/send/ADDRESS`, `/bind/ADDRESS` and `/sysctl/NAME` make one attempt each.
+//! it only opens its target. `/connect/ADDRESS`, `/send/ADDRESS`, `/bind/ADDRESS` and
+//! `/sysctl/NAME` make one attempt each.
 
 use std::fs::{self, OpenOptions};
 use std::io::{self, BufRead, BufReader, Write};

@@ -126,7 +126,8 @@ fn lego(authority: &Authority, directory: &str, words: &str) -> bool {
     done.status.success()
 }
 
-/// Gives lego the account's key from node1's disk, in the directory `thief`. Returns the certificate.
+/// Gives lego the account's key from node1's disk, in the directory `thief`. Returns the
+/// certificate.
 fn steal(site: &Site, authority: &Authority) -> String {
     const FORMAT: &[u8] = b"kodo acme 1\0";
     let disk = fs::read(site.story.lab.disk("node1").expect("a disk")).expect("its content");

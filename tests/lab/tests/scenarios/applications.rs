@@ -1,6 +1,7 @@
 //! The examples `wordpress` and `django`, through their proxies, with curl and Chromium as clients.
 //!
-//! Concerns: `examples/django` `examples/wordpress` `recipes/php` `recipes/python` `svc/jobs` `proxy/short`
+//! Concerns: `examples/django` `examples/wordpress` `recipes/php` `recipes/python` `svc/jobs`
+//! Concerns: `proxy/short`
 
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};

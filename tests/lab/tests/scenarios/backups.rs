@@ -1,6 +1,7 @@
 //! `[[backup]]` and `kodo backup`, against Debian's restic-rest-server.
 //!
-//! Concerns: `worker/src/backup` `features/backup` `commands/backup` `volume/archive` `volume/snapshot` `volume/mapping` `svc/jobs`
+//! Concerns: `worker/src/backup` `features/backup` `commands/backup` `volume/archive`
+//! Concerns: `volume/snapshot` `volume/mapping` `svc/jobs`
 
 use std::collections::BTreeSet;
 use std::fs;

@@ -18,8 +18,8 @@ fn pair() -> (Story, String, String) {
     (story, active, standby)
 }
 
-/// Runs `faults` while a client writes to all nodes. Then `survivor` must have every record that was
-/// acknowledged, and take more.
+/// Runs `faults` while a client writes to all nodes. Then `survivor` must have every record that
+/// was acknowledged, and take more.
 pub(crate) fn keeps_records(story: &Story, survivor: &str, base: u32, faults: impl FnOnce()) {
     struct Stop<'a>(&'a AtomicBool);
     impl Drop for Stop<'_> {
@@ -140,7 +140,8 @@ fn both_disks_stall() {
     story.measured();
 }
 
-/// First the disk stalls until the active node goes on without it. Then its requests fail for a while.
+/// First the disk stalls until the active node goes on without it. Then its requests fail for a
+/// while.
 #[test]
 #[ignore = "long"]
 fn standby_uses_its_disk_again() {
@@ -280,8 +281,8 @@ fn assert_stays_down(story: &Story, node: &str) {
     story.volume(node, "not mounted", |volume| volume["mounted"] == false);
 }
 
-/// A voter's record outlasts a power loss. The voter erases it for a node that is rolled back, because
-/// that node writes alone without a claim.
+/// A voter's record outlasts a power loss. The voter erases it for a node that is rolled back,
+/// because that node writes alone without a claim.
 #[test]
 #[ignore = "long"]
 fn voter_keeps_the_record_until_a_node_is_rolled_back() {
@@ -333,8 +334,9 @@ key = "6578616d706c6521207769746e657373206b657920666f7220746865206c6162""#;
     releases.story.measured();
 }
 
-/// The witness and the nodes each run either release. In each mixture one node writes alone and dies.
-/// The other one then serves nothing, also after both the witness and that node change their release.
+/// The witness and the nodes each run either release. In each mixture one node writes alone and
+/// dies. The other one then serves nothing, also after both the witness and that node change their
+/// release.
 #[test]
 #[ignore = "long"]
 fn no_old_replica_serves_beside_the_previous_release() {
@@ -352,7 +354,8 @@ fn no_old_replica_serves_beside_the_previous_release() {
             story.lab.start_witness(&program).expect("a witness");
         }
     };
-    // The releases of the witness, the node that writes alone and the other one: first, and afterwards.
+    // The releases of the witness, the node that writes alone and the other one: first, and
+    // afterwards.
     let rounds = [
         ([true, false, false], [true, true]),
         ([false, true, true], [true, true]),

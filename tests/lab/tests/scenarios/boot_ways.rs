@@ -25,7 +25,8 @@ const LOADS_IPXE: &str = "--enable-tftp --tftp-root=/usr/lib/ipxe --dhcp-usercla
 enum Source {
     /// `kodo boot-server --range`.
     Server,
-    /// The same without the script for iPXE. QEMU's BIOS has no other PXE, and then boots as a NIC's own ROM does.
+    /// The same without the script for iPXE. QEMU's BIOS has no other PXE, and then boots as a
+    /// NIC's own ROM does.
     ServerByTftp,
     /// `kodo boot-server` as a proxy, beside dnsmasq with these options.
     Dnsmasq(&'static str),

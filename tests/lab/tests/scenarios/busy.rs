@@ -1,7 +1,8 @@
-//! A busy day: a service that is full or starved keeps its clients, and one that hangs among clients
-//! still fails over.
+//! A busy day: a service that is full or starved keeps its clients, and one that hangs among
+//! clients still fails over.
 //!
-//! Concerns: `svc/check` `svc/examiner` `svc/evidence` `init/servers/probe/src` `resource/src/service`
+//! Concerns: `svc/check` `svc/examiner` `svc/evidence` `init/servers/probe/src`
+//! Concerns: `resource/src/service`
 
 use std::net::Ipv4Addr;
 use std::process::Stdio;
@@ -178,10 +179,12 @@ impl Day {
         assert_eq!(monitor.problems(), ["overloaded"]);
     }
 
-    /// Breaks the active node's service by a connection from `trigger`, while clients are connected.
+    /// Breaks the active node's service by a connection from `trigger`, while clients are
+    /// connected.
     fn hang(&self, story: &Story, client: &Host, [from, to]: [&str; 2], trigger: &str, says: &str) {
         healthy(story);
-        // The workers of a server whose listener spins would go on with downloads, and it would work.
+        // The workers of a server whose listener spins would go on with downloads, and it would
+        // work.
         let request = if trigger == SPINS && self.port == 80 { UNFINISHED } else { self.crowd.1 };
         let _crowd = Crowd::start(client, (VIP, self.port).into(), 12, request);
         story.waits("twelve connections", SOON, |_| {

@@ -35,7 +35,8 @@ fn suffers(cluster: Cluster, faults: &[Fault]) {
     story.end();
 }
 
-/// The volume on a node's disk, without the state partition before it and DRBD's metadata at its end.
+/// The volume on a node's disk, without the state partition before it and DRBD's metadata at its
+/// end.
 fn data(story: &Story, node: &str) -> Vec<u8> {
     let mut disk = std::fs::read(story.lab.disk(node).expect("a disk")).expect("its file");
     disk.truncate(disk.len() - (1 << 20) - (64 << 10));

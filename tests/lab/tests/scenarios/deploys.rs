@@ -28,7 +28,8 @@ struct Shop {
 }
 
 impl Shop {
-    /// Boots a cluster whose file has `CONTAINER` for the origin. The image gets so many MB of ballast.
+    /// Boots a cluster whose file has `CONTAINER` for the origin. The image gets so many MB of
+    /// ballast.
     fn boot(cluster: Cluster, ballast: u8, memory_mb: u32) -> Shop {
         let home = tempfile::tempdir().expect("a directory");
         brought::container(home.path());

@@ -254,7 +254,8 @@ fn capture_of_a_flood_and_half_a_million_connections_cause_no_failover() {
     );
     undisturbed();
 
-    // A flow of an unknown protocol lasts ten minutes. A stray TCP segment would expire before it is listed.
+    // A flow of an unknown protocol lasts ten minutes. A stray TCP segment would expire before it
+    // is listed.
     let tables = [
         ("flow", "conntrack-table", inside, [10, 1, 0, 1], [192, 168, 0, 50], Packet::Unknown),
         ("balanced", "ipvs-table", outside, VIP, VIP, Packet::Udp),

@@ -1,6 +1,7 @@
 //! Nodes that install themselves, and partition, replace, erase and repair their disks by command.
 //!
-//! Concerns: `helpers/storage` `helpers/whole_disk` `volume/repair` `volume/trim` `mirror/attachment` `init/formats/partitions` `commands/disk`
+//! Concerns: `helpers/storage` `helpers/whole_disk` `volume/repair` `volume/trim`
+//! Concerns: `mirror/attachment` `init/formats/partitions` `commands/disk`
 
 use std::fs::File;
 use std::io::{BufRead as _, BufReader, Write as _};
@@ -107,8 +108,8 @@ pub(crate) fn shared_disk_is_refused(story: &Story, node: &str) {
     }
 }
 
-/// Runs `kodo WORDS` until it has shown so many lines with this text. Then cuts the node's power, and
-/// boots it again.
+/// Runs `kodo WORDS` until it has shown so many lines with this text. Then cuts the node's power,
+/// and boots it again.
 fn cut_power_during(story: &Story, node: &str, words: &str, (count, progress): (usize, &str)) {
     let mut kodo = command(story, words).stderr(Stdio::piped()).spawn().expect("kodo runs");
     let lines = BufReader::new(kodo.stderr.take().expect("a pipe")).lines().map_while(Result::ok);

@@ -13,8 +13,8 @@ use kodo_tests_lab::{Cluster, PAIR, Story};
 const SOON: Duration = Duration::from_secs(90);
 /// On a slow host this is more than an emulated node can answer.
 const RATE: u32 = 200;
-/// The times for real machines, and a hot standby. There is no serial link: at these times, emulating
-/// it byte by byte takes the processor time of the host that the nodes need.
+/// The times for real machines, and a hot standby. There is no serial link: at these times,
+/// emulating it byte by byte takes the processor time of the host that the nodes need.
 const PROMPT: Cluster = PAIR.with(&[
     ("profile = \"lab\"", "profile = \"prompt\""),
     ("kind = \"builtin\"", "mode = \"everywhere\"\nkind = \"builtin\""),

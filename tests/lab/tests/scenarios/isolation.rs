@@ -1,4 +1,5 @@
-//! A compromised service tries to reach its own two nodes, and an operator looks for secrets in their output.
+//! A compromised service tries to reach its own two nodes, and an operator looks for secrets in
+//! their output.
 
 use std::process::Command;
 use std::time::Duration;

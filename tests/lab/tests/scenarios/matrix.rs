@@ -1,5 +1,5 @@
-//! Boot media other than the plain disks of the other scenarios. UEFI starts the same files with and
-//! without Secure Boot. QEMU's BIOS cannot read disks with 4096-byte sectors.
+//! Boot media other than the plain disks of the other scenarios. UEFI starts the same files with
+//! and without Secure Boot. QEMU's BIOS cannot read disks with 4096-byte sectors.
 //!
 //! Concerns: `image/src/disk` `image/src/modules`
 

@@ -22,7 +22,8 @@ struct Image {
     megabytes: [f64; 2],
 }
 
-/// Builds an image whose service has so many files of this size. Each begins with so many bytes that cannot be compressed.
+/// Builds an image whose service has so many files of this size. Each begins with so many bytes
+/// that cannot be compressed.
 fn build(name: &str, service: Variant, (count, size): (usize, u64), random: u64) -> Image {
     let desk = Desk::new(name, alone());
     let cluster = desk.file(service, "");

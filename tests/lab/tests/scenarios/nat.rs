@@ -1,4 +1,5 @@
-//! A gateway with source NAT, a forwarded port and a balancer. The scenario has both ends of each connection.
+//! A gateway with source NAT, a forwarded port and a balancer. The scenario has both ends of each
+//! connection.
 //!
 //! Concerns: `conntrack` `filter/nat` `filter/translate`
 
@@ -57,7 +58,8 @@ struct Site {
     _pages: Running,
 }
 
-/// Sends a byte on all connections at once: from the client on every other one, else from the server.
+/// Sends a byte on all connections at once: from the client on every other one, else from the
+/// server.
 fn survive(all: &[[TcpStream; 2]], what: &str) {
     for turn in 0..2 {
         for (n, ends) in all.iter().enumerate() {
@@ -211,8 +213,8 @@ fn a_full_table_is_announced_and_stops_neither_the_api_nor_replication() {
     });
     survive(&all, "a full table");
     drop(flood);
-    // If the flood has overrun replication, the copy that is under way ends and another one follows.
-    // The wait still ends before the flood's entries expire.
+    // If the flood has overrun replication, the copy that is under way ends and another one
+    // follows. The wait still ends before the flood's entries expire.
     story.status("node2", "the table", 3 * SOON, |status| {
         status["forwarded"]["lacking"].as_array()?.is_empty().then_some(())
     });
@@ -271,7 +273,8 @@ impl Site {
         self.open(4).into_iter().enumerate().map(transfer).collect()
     }
 
-    /// UDP of all three kinds, and ping. After the first packet only the server sends, so a lost entry shows.
+    /// UDP of all three kinds, and ping. After the first packet only the server sends, so a lost
+    /// entry shows.
     fn datagrams(&self) -> Vec<Stream> {
         use rustix::net::{AddressFamily, SocketType, ipproto};
         const ECHO: [u8; 8] = [8, 0, 0xf7, 0xf8, 0, 7, 0, 0];
@@ -347,7 +350,8 @@ fn burst(all: &[[TcpStream; 2]]) {
 #[test]
 #[ignore = "long"]
 fn busy_and_silent_flows_outlast_every_timer_a_reboot_and_two_power_losses() {
-    /// Longer than the ten minutes between two copies of the table, and twice the timeout of a busy entry.
+    /// Longer than the ten minutes between two copies of the table, and twice the timeout of a busy
+    /// entry.
     const AGE: Duration = Duration::from_secs(660);
     let started = Site::start();
     let Some(site @ Site { story, .. }) = &started else { return };

@@ -40,7 +40,8 @@ pub(crate) struct Authority {
 }
 
 impl Authority {
-    /// Connects its host to the first LAN, with a name server that has the examples' VIP for all of `.test`.
+    /// Connects its host to the first LAN, with a name server that has the examples' VIP for all of
+    /// `.test`.
     pub(crate) fn join(story: &Story, site: Site) -> Authority {
         let host = Host::join(&story.lab, "lan", "pebble", &["192.168.0.6/24"]);
         let words = ["-dRh", "-C/dev/null", "--local=/test/", "--address=/test/192.168.0.33"];
@@ -53,8 +54,8 @@ impl Authority {
         self.start_program(story, Command::new("pebble").env("PEBBLE_AUTHZREUSE", "0"), life, false)
     }
 
-    /// Starts the pebble of Debian 13, which has ARI. Like a public authority, it remembers an account's
-    /// proofs. It requires the external account [`BINDING`].
+    /// Starts the pebble of Debian 13, which has ARI. Like a public authority, it remembers an
+    /// account's proofs. It requires the external account [`BINDING`].
     pub(crate) fn start_with_ari(&self, story: &Story) -> Daemon {
         let fetch = || -> kodo_image::Result<Tree> {
             let packages = &["pebble".to_owned()];

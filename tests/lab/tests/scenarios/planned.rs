@@ -1,6 +1,8 @@
-//! Planned changes beside a volume: clients wait for them, and files that would not start are refused.
+//! Planned changes beside a volume: clients wait for them, and files that would not start are
+//! refused.
 //!
-//! Concerns: `node/src/deferral` `node/src/trial` `program/deferral` `svc/check` `check-configuration`
+//! Concerns: `node/src/deferral` `node/src/trial` `program/deferral` `svc/check`
+//! Concerns: `check-configuration`
 
 use std::process::Command;
 use std::sync::Mutex;
@@ -65,9 +67,9 @@ struct Results {
     longest: Duration,
 }
 
-/// Runs busy clients during `work`, and until each has had an answer after it. `work` gets a function
-/// that waits until each client's present request has ended: it could otherwise miss the moment between two
-/// changes, and wait through both.
+/// Runs busy clients during `work`, and until each has had an answer after it. `work` gets a
+/// function that waits until each client's present request has ended: it could otherwise miss the
+/// moment between two changes, and wait through both.
 fn under_load(story: &Story, host: &Host, kind: &str, work: impl FnOnce(&dyn Fn())) -> Results {
     struct SetOnDrop<'a>(&'a AtomicBool);
     impl Drop for SetOnDrop<'_> {
@@ -190,8 +192,8 @@ fn copy_from_recipe(desk: &Desk, recipe: &str, file: &str, to: &str, port: &str)
     desk.write(to, &std::fs::read_to_string(path).expect("a file").replace("@PORT@", port));
 }
 
-/// Applies each line at the end of its file, and expects the program's message. Then nothing has moved or
-/// failed, and a failover works.
+/// Applies each line at the end of its file, and expects the program's message. Then nothing has
+/// moved or failed, and a failover works.
 fn refuses(story: &Story, desk: &Desk, cases: &[(&str, &str, &str)]) {
     let (active, other) = story.roles(START);
     let before = story.now();

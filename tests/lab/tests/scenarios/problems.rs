@@ -21,7 +21,8 @@ const RULES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../../docs/prometheus/
 /// The path is a part of the image's name, so it is fixed.
 const URL_FILE: &str = concat!(env!("CARGO_TARGET_TMPDIR"), "/problems.url");
 
-/// Asserts that the shipped rules fire once for each of these reasons, if both nodes' metrics stay as they are.
+/// Asserts that the shipped rules fire once for each of these reasons, if both nodes' metrics stay
+/// as they are.
 fn assert_firing(story: &Story, site: &Site, reasons: &[&str]) {
     let mut input = Vec::new();
     for node in story.nodes() {

@@ -25,7 +25,8 @@ fn queues(story: &Story, node: &str, port: &str) -> Value {
     links.iter().find(|link| link["port"] == port).expect("the port")["queues"].clone()
 }
 
-/// Floods the active node as fast as the host can send, and watches its heartbeats on the crossover.
+/// Floods the active node as fast as the host can send, and watches its heartbeats on the
+/// crossover.
 fn flood(processors: usize, steering: &Value) {
     if let Some(reason) = hosts::obstacle() {
         return kodo_tests_support::skip::skip(reason);

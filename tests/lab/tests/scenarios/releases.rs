@@ -184,8 +184,8 @@ fn commands_of_this_release_and_of_the_previous_one_operate_nodes_of_both() {
     story.measured();
 }
 
-/// A web server with applied pages, and a database. The file names no version of PostgreSQL, and only
-/// the first new image has `suite = "trixie"`.
+/// A web server with applied pages, and a database. The file names no version of PostgreSQL, and
+/// only the first new image has `suite = "trixie"`.
 #[test]
 #[ignore = "long"]
 fn loaded_site_keeps_its_rows_and_applied_files_through_an_update_and_a_rollback() {

@@ -120,7 +120,8 @@ impl Site {
         })
     }
 
-    /// Cuts a node off from the servers for as long as clients fail, and sees that all nodes report it.
+    /// Cuts a node off from the servers for as long as clients fail, and sees that all nodes report
+    /// it.
     fn cut_off(&self, node: &str, port: u16) {
         let Site { story, client, server, monitor, .. } = self;
         let failed_at = Arc::new(Mutex::new(None));

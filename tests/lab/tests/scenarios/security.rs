@@ -1,5 +1,5 @@
-//! Tries on a pair without TLS what `docs/reference/security-model.md` says that the LAN, tokens and the witness's
-//! key cannot do.
+//! Tries on a pair without TLS what `docs/reference/security-model.md` says that the LAN, tokens
+//! and the witness's key cannot do.
 //!
 //! Concerns: `admin/src/http` `init/formats/sealed/src` `docs/reference/security-model`
 

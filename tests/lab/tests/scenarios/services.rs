@@ -181,8 +181,8 @@ fn a_planned_move_loses_no_request() {
     story.end();
 }
 
-/// An operator reverses a move while the service still runs on the first node. The way back does not
-/// wait for the end of that service, which may take 10 s.
+/// An operator reverses a move while the service still runs on the first node. The way back does
+/// not wait for the end of that service, which may take 10 s.
 #[test]
 #[ignore = "long"]
 fn reversed_move_loses_no_request() {

@@ -110,7 +110,8 @@ fn a_preempted_node_cannot_write() {
     story.end();
 }
 
-/// With every cable between them cut, the nodes hear each other over the disk, and stay one cluster.
+/// With every cable between them cut, the nodes hear each other over the disk, and stay one
+/// cluster.
 #[test]
 #[ignore = "long"]
 fn heartbeats_pass_over_a_disk() {

@@ -1,5 +1,5 @@
-//! One pair with balancer, proxy, TLS and alerts goes through seeded faults, applies and moves under
-//! load. Clients and the webhook judge it. `KODO_SEED` chooses another sequence.
+//! One pair with balancer, proxy, TLS and alerts goes through seeded faults, applies and moves
+//! under load. Clients and the webhook judge it. `KODO_SEED` chooses another sequence.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::time::{Duration, Instant};
@@ -187,8 +187,8 @@ fn pair_under_load_has_outages_and_alerts_only_for_its_faults() {
     // An emulated node on a slow host must not be overloaded for good: that would be an alert.
     let load = [(80, 20), (8080, 5)]
         .map(|(port, rate)| Requests::start(&client, SocketAddr::from((VIP, port)), rate));
-    // A handshake takes an emulated node half a second during a reload. With HTTP/1.1, the old worker
-    // answers one more request, so the handshake comes after the reload.
+    // A handshake takes an emulated node half a second during a reload. With HTTP/1.1, the old
+    // worker answers one more request, so the handshake comes after the reload.
     let _tls = Running::on(&client, || {
         drop(curl(&format!("-m3 --http1.1 --rate 30/m https://{VIP}/?[1-15]")).output());
     });

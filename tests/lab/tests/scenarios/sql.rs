@@ -1,5 +1,5 @@
-//! A client that writes numbered records to a database through the VIP, by `psql` or `mariadb` of this
-//! host, and notes which ones were acknowledged.
+//! A client that writes numbered records to a database through the VIP, by `psql` or `mariadb` of
+//! this host, and notes which ones were acknowledged.
 
 use std::collections::BTreeSet;
 use std::io::{BufRead as _, BufReader, Read as _};
@@ -18,7 +18,8 @@ const PATIENCE: &str = "5";
 const NICE: &str = "15";
 /// Pause after a connection that failed.
 const RETRY: Duration = Duration::from_millis(250);
-/// Enough for the image, a database with its copy under way, and a process for each of a crowd of clients.
+/// Enough for the image, a database with its copy under way, and a process for each of a crowd of
+/// clients.
 const MEMORY_MB: u32 = 640;
 /// Records in one connection, each in a transaction of its own.
 const RECORDS: u32 = 50;
@@ -68,8 +69,8 @@ impl Client {
         Client::resting(story, 0)
     }
 
-    /// The same with a pause after each connection, `rest` times as long as the connection took. That
-    /// leaves the node a share of its processor, whatever the host's speed.
+    /// The same with a pause after each connection, `rest` times as long as the connection took.
+    /// That leaves the node a share of its processor, whatever the host's speed.
     pub(crate) fn resting(story: &Story, rest: u32) -> Client {
         story.serving(SLOW);
         let port = story.lab.client().port().expect("a VIP");
@@ -89,7 +90,8 @@ impl Client {
         Client { server, news, seen: Vec::new() }
     }
 
-    /// Waits for new acknowledged records. Fails unless the database has them, and all earlier ones.
+    /// Waits for new acknowledged records. Fails unless the database has them, and all earlier
+    /// ones.
     pub(crate) fn has_lost_nothing(&mut self, story: &Story, after: &str) {
         let before = self.seen.len().saturating_sub(1);
         let start = Instant::now();
@@ -128,8 +130,8 @@ impl Server {
         command
     }
 
-    /// Writes over one connection. The client prints a number only after its commit. `None` if nobody
-    /// listens any more.
+    /// Writes over one connection. The client prints a number only after its commit. `None` if
+    /// nobody listens any more.
     fn write(self, first: u32, news: &Sender<Option<Acknowledged>>) -> Option<()> {
         let inserts = (first..first + RECORDS).map(|n| {
             if self.is_mariadb {
@@ -160,8 +162,8 @@ impl Server {
         done.status.success().then(|| String::from_utf8_lossy(&done.stdout).into_owned())
     }
 
-    /// Lets many clients connect to PostgreSQL at once. Those that get a connection keep it until each of the others
-    /// was refused, and for some health checks more.
+    /// Lets many clients connect to PostgreSQL at once. Those that get a connection keep it until
+    /// each of the others was refused, and for some health checks more.
     pub(crate) fn overload(self, story: &Story) {
         let connect = |_| {
             let mut client = self.client("600");

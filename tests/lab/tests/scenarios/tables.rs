@@ -51,7 +51,8 @@ fn vip(port: u16) -> SocketAddrV4 {
     SocketAddrV4::new(Ipv4Addr::new(192, 168, 0, 33), port)
 }
 
-/// Runs a scenario on a pair with this much memory. It gets the client, and a way to end all servers.
+/// Runs a scenario on a pair with this much memory. It gets the client, and a way to end all
+/// servers.
 fn with_pair(
     cluster: Cluster,
     memory_mb: u32,
@@ -86,7 +87,8 @@ fn known(story: &Story, node: &str, least: u64) -> u64 {
     })
 }
 
-/// Moves the group with connections that were opened just before, which the kernel has not sent yet.
+/// Moves the group with connections that were opened just before, which the kernel has not sent
+/// yet.
 fn move_keeps_all(story: &Story, client: &Host, [from, to]: [&str; 2], old: &mut [Echo]) {
     let mut download = client.enter(|| connect(vip(PROXY).into())).expect("a connection");
     Page::get(&mut download, "/clock", "").expect("the beginning");

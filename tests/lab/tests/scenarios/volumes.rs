@@ -369,8 +369,9 @@ fn erased_replica_is_rebuilt() {
     story.end();
 }
 
-/// The standby gets a blank disk, and its resync meets an unreadable sector of the only current replica.
-/// No file uses that sector, so the active node goes on serving. Then the manual's repair is followed.
+/// The standby gets a blank disk, and its resync meets an unreadable sector of the only current
+/// replica. No file uses that sector, so the active node goes on serving. Then the manual's repair
+/// is followed.
 #[test]
 #[ignore = "long"]
 fn replica_with_a_read_error_serves_without_the_resync() {

@@ -1,5 +1,5 @@
-//! No harm without a cause: a reset, a failed member or an expired lease needs a fault that explains
-//! it. This is promise 13 as far as the simulator has load.
+//! No harm without a cause: a reset, a failed member or an expired lease needs a fault that
+//! explains it. This is promise 13 as far as the simulator has load.
 //!
 //! Owns which faults explain what, and for how long after their end. It judges by the faults of the
 //! plan, not by what a node has noticed of them.

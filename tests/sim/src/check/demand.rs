@@ -1,7 +1,7 @@
 //! Which groups must be served while faults last, by the facts of the world: power, cables, disks.
 //!
-//! A node must serve if it has the data, reaches the clients, and belongs to a *side*: nodes that all
-//! reach each other and may decide together. Only operators' settings are read from the nodes.
+//! A node must serve if it has the data, reaches the clients, and belongs to a *side*: nodes that
+//! all reach each other and may decide together. Only operators' settings are read from the nodes.
 //! The exceptions are the rows of "While a fault lasts" in `docs/deploy/split-brain.md`.
 
 use core::time::Duration;
@@ -63,7 +63,8 @@ impl World {
     }
 
     /// Two nodes are cut off from each other while a third reaches both, and a rule ties the group.
-    /// Rows: with "accept", each leaves the group to the other; or the side with quorum runs other groups.
+    /// Rows: with "accept", each leaves the group to the other; or the side with quorum runs other
+    /// groups.
     fn is_rule_across_cut(&self, group: usize) -> bool {
         let cluster = &self.plan.cluster;
         let nodes = || (0..cluster.nodes).filter(|id| self.machines[*id].answers());
@@ -81,7 +82,8 @@ impl World {
         cluster.rules.iter().any(ties) && nodes().any(bridges)
     }
 
-    /// A machine that could serve, is alone, serves nothing, and has no reason for that in its status.
+    /// A machine that could serve, is alone, serves nothing, and has no reason for that in its
+    /// status.
     pub(crate) fn unexplained(&self) -> Option<usize> {
         let cluster = &self.plan.cluster;
         let now = self.now();
@@ -104,8 +106,8 @@ impl World {
         })
     }
 
-    /// After `takeover-anyway`, no node is left that could confirm a replica. The status then shows it as
-    /// MAY BE OLD, and advises `vouch`.
+    /// After `takeover-anyway`, no node is left that could confirm a replica. The status then shows
+    /// it as MAY BE OLD, and advises `vouch`.
     fn awaits_vouch(&self, id: usize) -> bool {
         let view = self.machines[id].node.as_ref().and_then(|node| node.engine().view());
         view.is_some_and(|view| !view.written_off.is_empty()) && self.is_shown_as_unsure(id)
@@ -118,8 +120,8 @@ impl World {
         })
     }
 
-    /// Whether groups may keep going to an unsteady machine. Row: failback is automatic, the group is
-    /// a clone, or no other node can run it.
+    /// Whether groups may keep going to an unsteady machine. Row: failback is automatic, the group
+    /// is a clone, or no other node can run it.
     pub(crate) fn may_use_unsteady(&self, unserved: Option<usize>) -> bool {
         let cluster = &self.plan.cluster;
         let is_steady_holder =
@@ -149,8 +151,8 @@ impl World {
             && self.faults().any(|it| matches!(*it, Fault::Flap(Wire::Lan(id), _) if is_needed(id)))
     }
 
-    /// Whether a flood takes the pings on which the lease of a lone node rests: "Pings during a flood"
-    /// in `docs/internals/partitions.md`.
+    /// Whether a flood takes the pings on which the lease of a lone node rests: "Pings during a
+    /// flood" in `docs/internals/partitions.md`.
     pub(crate) fn is_lease_flooded(&self) -> bool {
         let keepalive = self.machines[0].config.engine.timing.keepalive;
         let takes_pings = |fault: &Fault| matches!(*fault, Fault::Flood(loss, delay) if loss > 0 || delay > keepalive);

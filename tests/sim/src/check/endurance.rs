@@ -42,8 +42,8 @@ impl Endurance {
         Endurance { due, span: plan.endures.unwrap_or_default(), unserved_at: plan.healed }
     }
 
-    /// Checks the cluster once. True if it has served calmly for long enough. If it `may_flap`, only its
-    /// machines must stay up.
+    /// Checks the cluster once. True if it has served calmly for long enough. If it `may_flap`,
+    /// only its machines must stay up.
     pub(crate) fn look(
         &mut self,
         now: At,

@@ -48,7 +48,8 @@ pub(crate) struct Exclusive {
     named: Vec<Vec<Vec<Option<At>>>>,
     /// Until when a machine that was paused may still answer.
     grace: Vec<At>,
-    /// By machine: those that have booted since its last pause began. It may refuse them as duplicates.
+    /// By machine: those that have booted since its last pause began. It may refuse them as
+    /// duplicates.
     missed_boots: Vec<Vec<usize>>,
     /// Until when the cables let all machines reach the ping group.
     all_reach_until: At,

@@ -14,8 +14,8 @@ use crate::cluster::{self, LAN_PORT};
 use crate::packet::Mac;
 use crate::plan::{Fault, File, Plan, Policy, Wish};
 
-/// How long after the cluster settled the client may still wait for the VIP: a second until its next
-/// ARP request, and its first request after that.
+/// How long after the cluster settled the client may still wait for the VIP: a second until its
+/// next ARP request, and its first request after that.
 const REACHED: Duration = Duration::from_millis(1200);
 /// The same where the client's own LAN loses packets.
 const REACHED_ROUGH: Duration = Duration::from_secs(6);

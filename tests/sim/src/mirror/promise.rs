@@ -91,7 +91,8 @@ impl World {
         copy.is_named |= copy.calm_since.is_some_and(|since| now >= since + stated);
     }
 
-    /// Row: a replica is left behind. The other one wants to write alone, and its node can ask for that.
+    /// Row: a replica is left behind. The other one wants to write alone, and its node can ask for
+    /// that.
     pub(super) fn leave_behind(&mut self) {
         for id in 0..2 {
             let copy = *self.copy(id);
@@ -146,7 +147,8 @@ impl World {
             Fatal::VolumeFrozen => {
                 is_blocked && (own.is_overtaken || (other.attached && self.hear_each_other(0, 1)))
             }
-            // Row: a guarded group loses its lease, or the node is shut down, while writes are paused.
+            // Row: a guarded group loses its lease, or the node is shut down, while writes are
+            // paused.
             Fatal::ReleaseOverdue => is_blocked && self.plan.cluster.guarded(0),
             Fatal::StopFailed => is_blocked && self.machines[id].is_shutting_down,
             Fatal::HelperLost | Fatal::Drill => false,

@@ -170,8 +170,8 @@ pub(super) const VOLUME_TAKEOVER_ANYWAY: Scenario = Scenario {
     },
 };
 
-/// An operator has declared the standby and the voters dead. They boot again, and are cut off from the
-/// primary at any moment of their return.
+/// An operator has declared the standby and the voters dead. They boot again, and are cut off from
+/// the primary at any moment of their return.
 pub(super) const VOLUME_DECLARED_DEAD_RETURN: Scenario = Scenario {
     name: "volume-declared-dead-return",
     make: |draft| {
@@ -209,8 +209,8 @@ pub(super) const VOLUME_DECLARED_DEAD_RETURN: Scenario = Scenario {
     judge: promises_suffice,
 };
 
-/// The primary dies soon after it lost the other copy, while the other node may still take over. So it
-/// must not have written alone.
+/// The primary dies soon after it lost the other copy, while the other node may still take over. So
+/// it must not have written alone.
 pub(super) const VOLUME_EARLY_DEATH: Scenario = Scenario {
     name: "volume-early-death",
     make: |draft| {
@@ -223,8 +223,9 @@ pub(super) const VOLUME_EARLY_DEATH: Scenario = Scenario {
     judge: promises_suffice,
 };
 
-/// The primary went on alone and died, and the nodes do not hear each other when it returns. The other
-/// node has old data, so it leaves the witness to the first one, whose disk says that it counts alone.
+/// The primary went on alone and died, and the nodes do not hear each other when it returns. The
+/// other node has old data, so it leaves the witness to the first one, whose disk says that it
+/// counts alone.
 pub(super) const VOLUME_NOT_IN_THE_WAY: Scenario = Scenario {
     name: "volume-not-in-the-way",
     make: |draft| {
@@ -237,8 +238,8 @@ pub(super) const VOLUME_NOT_IN_THE_WAY: Scenario = Scenario {
     judge: |plan, facts, _| held_by(facts, plan.healed - ms(100), Some(0)),
 };
 
-/// The primary loses the other copy, and a moment later everybody, while its lease still runs. The other
-/// node takes over by its right, so the first one must not have written alone.
+/// The primary loses the other copy, and a moment later everybody, while its lease still runs. The
+/// other node takes over by its right, so the first one must not have written alone.
 pub(super) const VOLUME_CUT_OFF: Scenario = Scenario {
     name: "volume-cut-off",
     make: |draft| {
@@ -253,8 +254,8 @@ pub(super) const VOLUME_CUT_OFF: Scenario = Scenario {
     judge: promises_suffice,
 };
 
-/// One node is paused. The other one goes on alone and dies. When the first one wakes, its own clock
-/// says that its right or its lease still lasts.
+/// One node is paused. The other one goes on alone and dies. When the first one wakes, its own
+/// clock says that its right or its lease still lasts.
 pub(super) const VOLUME_PAUSED: Scenario = Scenario {
     name: "volume-paused",
     make: |draft| {

@@ -1,6 +1,7 @@
 //! `kodo apply` with sound and flawed versions, interrupted at each of its steps.
 //!
-//! The world checks that one whole version remains. Any failure that the engine learns of is unexplained.
+//! The world checks that one whole version remains. Any failure that the engine learns of is
+//! unexplained.
 
 use super::draft::{Draft, secs};
 use super::{Scenario, data, expect};

@@ -16,7 +16,8 @@ pub(super) fn fence_bound(plan: &Plan) -> core::time::Duration {
     super::takeover_bound(plan) + kodo_engine::limits::FENCE_WAIT + timing(plan).deadtime + secs(3)
 }
 
-/// The holder loses its power, and its controller confirms that to the other node, which then serves.
+/// The holder loses its power, and its controller confirms that to the other node, which then
+/// serves.
 pub(super) const FENCE_TAKEOVER: Scenario = Scenario {
     name: "fence-takeover",
     make: |draft| {
@@ -27,8 +28,8 @@ pub(super) const FENCE_TAKEOVER: Scenario = Scenario {
     judge: |plan, facts, _| taken_over(plan, facts, fence_bound(plan)),
 };
 
-/// Every cable between the nodes is cut, in one direction or both. The holder has the other one switched off, and clients
-/// notice nothing.
+/// Every cable between the nodes is cut, in one direction or both. The holder has the other one
+/// switched off, and clients notice nothing.
 pub(super) const FENCE_SPLIT: Scenario = Scenario {
     name: "fence-split",
     make: |draft| {

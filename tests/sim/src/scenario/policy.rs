@@ -157,7 +157,8 @@ pub(super) const TOGETHER_IN_ORDER: Scenario = Scenario {
     },
 };
 
-/// Each of three groups needs the one before it. Only the first is moved, so the others must stop for it.
+/// Each of three groups needs the one before it. Only the first is moved, so the others must stop
+/// for it.
 pub(super) const CHAIN_MOVES: Scenario = Scenario {
     name: "chain-moves",
     make: |draft| {

@@ -136,8 +136,8 @@ pub(super) const VOLUME_SWITCH_REBOOTS: Scenario = Scenario {
     judge: |plan, facts, _| never_reset(facts).and_then(|()| never_moved(plan, facts)),
 };
 
-/// The standby dies, and the witness loses its power about when it stores the claim. Then the active
-/// node dies, and the other two boot.
+/// The standby dies, and the witness loses its power about when it stores the claim. Then the
+/// active node dies, and the other two boot.
 pub(super) const RECORD_UNSYNCED: Scenario = Scenario {
     name: "record-unsynced",
     make: |draft| {
@@ -163,7 +163,8 @@ pub(super) const RECORD_LOST: Scenario = Scenario {
     judge: |plan, facts, _| never_moved(plan, facts),
 };
 
-/// The active node is frozen. The standby takes over, writes and dies. The first one gets the lease.
+/// The active node is frozen. The standby takes over, writes and dies. The first one gets the
+/// lease.
 pub(super) const RECORD_FROZEN_OVERTAKEN: Scenario = Scenario {
     name: "record-frozen-overtaken",
     make: |draft| {
@@ -202,8 +203,8 @@ pub(super) const RECORD_RETURNS: Scenario = Scenario {
     judge: super::promises_suffice,
 };
 
-/// The same, but the standby reboots first, and cannot read the right on its state partition. In half
-/// of the runs the other node then reboots too.
+/// The same, but the standby reboots first, and cannot read the right on its state partition. In
+/// half of the runs the other node then reboots too.
 pub(super) const RECORD_RETURNS_UNREAD: Scenario = Scenario {
     name: "record-returns-unread",
     make: |draft| {

@@ -1,4 +1,5 @@
-//! Scenarios of a routed VIP and an active-active one, behind a router that delays and loses updates.
+//! Scenarios of a routed VIP and an active-active one, behind a router that delays and loses
+//! updates.
 
 use core::time::Duration;
 
@@ -44,7 +45,8 @@ pub(super) fn waited_at_most(plan: &Plan, facts: &Facts, bound: Duration) -> Jud
     expect(outage <= bound, || format!("the client waited {outage:?}, and may wait {bound:?}"))
 }
 
-/// Operators move the group around. The router always has a route, no client waits, and old nodes keep nothing.
+/// Operators move the group around. The router always has a route, no client waits, and old nodes
+/// keep nothing.
 pub(super) const ROUTED_MOVES: Scenario = Scenario {
     name: "routed-moves",
     make: |draft| {
@@ -115,7 +117,8 @@ pub(super) const ROUTED_FAILURE: Scenario = Scenario {
     },
 };
 
-/// The active node reboots as planned. No client of the active-active VIP fails, and nobody is paged.
+/// The active node reboots as planned. No client of the active-active VIP fails, and nobody is
+/// paged.
 pub(super) const ROUTED_REBOOT: Scenario = Scenario {
     name: "routed-reboot",
     make: |draft| {
@@ -151,7 +154,8 @@ pub(super) const ROUTED_GROWS: Scenario = Scenario {
     },
 };
 
-/// A node is put on standby while its speaker takes no changes. The router loses its routes all the same.
+/// A node is put on standby while its speaker takes no changes. The router loses its routes all the
+/// same.
 pub(super) const SPEAKER_DEAF: Scenario = Scenario {
     name: "speaker-deaf",
     make: |draft| {

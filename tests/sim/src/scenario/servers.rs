@@ -32,7 +32,8 @@ fn withdrawals(facts: &Facts, from: At) -> usize {
         .count()
 }
 
-/// The active node is cut off from the servers. Clients wait for its health checks and one failover.
+/// The active node is cut off from the servers. Clients wait for its health checks and one
+/// failover.
 pub(super) const SERVERS_CUT_OFF: Scenario = Scenario {
     name: "servers-cut-off",
     make: |draft| {
@@ -81,7 +82,8 @@ pub(super) const SERVERS_FLAP: Scenario = Scenario {
     },
 };
 
-/// A node has given way, and all others are put on standby. It takes the clients, because no other does.
+/// A node has given way, and all others are put on standby. It takes the clients, because no other
+/// does.
 pub(super) const SERVERS_LAST_RESORT: Scenario = Scenario {
     name: "servers-last-resort",
     make: |draft| {

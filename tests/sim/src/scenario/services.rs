@@ -48,8 +48,8 @@ pub(super) const SERVICE_HANGS: Scenario = Scenario {
     },
 };
 
-/// The service cannot be started on any node for a while, so all are banned. Once it can be started on
-/// one of them, a retry finds that node, long before the bans expire.
+/// The service cannot be started on any node for a while, so all are banned. Once it can be started
+/// on one of them, a retry finds that node, long before the bans expire.
 pub(super) const BANNED_EVERYWHERE: Scenario = Scenario {
     name: "banned-everywhere",
     make: |draft| {

@@ -195,7 +195,8 @@ pub(super) const WITNESS_EVEN_SPLIT: Scenario = Scenario {
     },
 };
 
-/// The standby dies beside a distant witness. Either the status has warned of that, or clients notice nothing.
+/// The standby dies beside a distant witness. Either the status has warned of that, or clients
+/// notice nothing.
 pub(super) const WITNESS_FAR: Scenario = Scenario {
     name: "witness-far",
     make: |draft| {

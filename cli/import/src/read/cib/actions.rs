@@ -20,8 +20,8 @@ impl<'a> Reader<'a> {
         lists.flat_map(|list| self.real(list).all("op")).collect()
     }
 
-    /// The timeouts of a start and of a stop, if it has such actions. One covers `promote` too, and the
-    /// other `demote`.
+    /// The timeouts of a start and of a stop, if it has such actions. One covers `promote` too, and
+    /// the other `demote`.
     fn own_timeouts(&self, node: &'a Element) -> [Option<Time>; 2] {
         [["start", "promote"], ["stop", "demote"]].map(|names| {
             let ops = self.ops(node).into_iter().filter(|op| op.has("name", &names));

@@ -297,7 +297,7 @@ fn scored(words: &[Word]) -> (Option<String>, Vec<Word>) {
     let score = score.to_owned();
     let behind = behind.to_owned();
     if behind.is_empty() {
-        drop(words.remove(0));
+        words.remove(0);
     } else {
         words[0].text = behind;
     }

@@ -1,8 +1,8 @@
 //! Keeps resources together that mandatory colocations tied together.
 //!
-//! A `[[colocation]]` is not enough in three cases, and the groups are merged instead: a service sees
-//! only the volume of its own group, a resource that was not imported cannot be referred to, and a set
-//! has more than two resources.
+//! A `[[colocation]]` is not enough in three cases, and the groups are merged instead: a service
+//! sees only the volume of its own group, a resource that was not imported cannot be referred to,
+//! and a set has more than two resources.
 
 use std::collections::BTreeMap;
 

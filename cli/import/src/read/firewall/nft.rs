@@ -190,7 +190,8 @@ impl Reader<'_, '_> {
                     });
                     expanded.push(Item::Block(inner.collect()));
                 }
-                // An undefined variable stays in a value, so a value is expanded without its own name.
+                // An undefined variable stays in a value, so a value is expanded without its own
+                // name.
                 Item::Word(word)
                     if let Some((name, value)) = word
                         .strip_prefix('$')

@@ -12,7 +12,8 @@ use crate::model::draft::{Draft, Place, Weight, quoted, shorten};
 use crate::model::time::Time;
 use crate::read::statement::{Statement, named};
 
-/// keepalived's defaults for `persistence_timeout` without a value, `connect_timeout` and `delay_loop`.
+/// keepalived's defaults for `persistence_timeout` without a value, `connect_timeout` and
+/// `delay_loop`.
 const PERSISTENCE: Time = Time(360_000);
 const TIMEOUT: Time = Time(5_000);
 const INTERVAL: Time = Time(60_000);
@@ -47,8 +48,8 @@ pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
     }
 }
 
-/// Warns of a balancer whose only server is near its VIP. One file does not show whether that server is
-/// the machine itself.
+/// Warns of a balancer whose only server is near its VIP. One file does not show whether that
+/// server is the machine itself.
 pub(super) fn doubt_only_server(draft: &mut Draft, balancer: &Balancer) {
     let prefix = if balancer.address.is_ipv4() { 24 } else { 64 };
     if let [server] = &balancer.servers[..]
@@ -59,7 +60,8 @@ pub(super) fn doubt_only_server(draft: &mut Draft, balancer: &Balancer) {
     }
 }
 
-/// `ADDRESS[-LAST] PORT`, from the word at `from`. `LAST` replaces the last byte of an IPv4 address.
+/// `ADDRESS[-LAST] PORT`, from the word at `from`. `LAST` replaces the last byte of an IPv4
+/// address.
 fn endpoints(line: &Statement, from: usize) -> Vec<(&Statement, Result<Endpoint, &'static str>)> {
     let host = line.take(from);
     let port = line.take(from + 1);

@@ -234,7 +234,8 @@ fn report_buffers(site: &mut Site<'_>, seen: &Seen) {
     for (module, place) in &seen.passes {
         let why = "bodies pass through instead of waiting in files, because a node has no disk for them: a slow client keeps its server busy";
         site.draft.note(place, &format!("{module}_pass"), why);
-        // These protocols tell the server a body's length first, which nginx knows only after the last chunk.
+        // These protocols tell the server a body's length first, which nginx knows only after the
+        // last chunk.
         if *module != "proxy" && seen.takes_large_bodies {
             let why = format!(
                 "uploads wait in files, and a node has 16 MB for those of all clients. If no client sends chunked bodies, write `{module}_request_buffering off`"

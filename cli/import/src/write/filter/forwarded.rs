@@ -1,4 +1,5 @@
-//! A forwarded port needs no rule, and works on every LAN. This adds the rules that limit it as before.
+//! A forwarded port needs no rule, and works on every LAN. This adds the rules that limit it as
+//! before.
 
 use std::net::IpAddr;
 

@@ -1,4 +1,5 @@
-//! A service's ports are open to all. This adds the rules that limit those of HAProxy and nginx as before.
+//! A service's ports are open to all. This adds the rules that limit those of HAProxy and nginx as
+//! before.
 
 use super::Writer;
 use super::forwarded::undecided;

@@ -63,7 +63,8 @@ impl Writer<'_> {
                 decisions.push(decision);
             }
         }
-        // Without a chain, the kernel accepts all. An IP version without any table may be in a file that is missing.
+        // Without a chain, the kernel accepts all. An IP version without any table may be in a file
+        // that is missing.
         let scopes = |chains: &mut dyn Iterator<Item = &Chain>| {
             chains.map(|chain| chain.scope(&all)).collect::<Vec<_>>()
         };

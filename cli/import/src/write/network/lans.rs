@@ -81,7 +81,8 @@ fn networks(
     let mut used = network.nets();
     let mut nets: Vec<Net> = Vec::new();
     let is_in = |nets: &[Net], address| nets.iter().any(|net| net.holds(address));
-    // The operator's prefix lengths come first. Then the largest networks, which may contain others.
+    // The operator's prefix lengths come first. Then the largest networks, which may contain
+    // others.
     for given in &used[..network.machines.len()] {
         if given.avoids(&nets) && new.iter().any(|vip| given.holds(vip.address)) {
             nets.push(*given);
@@ -181,8 +182,8 @@ fn place(network: &Network, vip: &mut Vip, complete: bool) -> bool {
     true
 }
 
-/// Gives every VIP its prefix length, now that the nodes have their addresses. Removes the VIPs that
-/// cannot work on their LAN, with a note.
+/// Gives every VIP its prefix length, now that the nodes have their addresses. Removes the VIPs
+/// that cannot work on their LAN, with a note.
 pub(super) fn settle(network: &Network, draft: &mut Draft) {
     draft.leave_out(|vip| {
         let port = &network.ports[vip.lan];

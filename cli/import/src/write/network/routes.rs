@@ -70,8 +70,8 @@ fn gateway_port(network: &Network, draft: &Draft, via: IpAddr) -> Option<usize> 
     (is_reached && draft.vips().all(|vip| vip.address != via)).then_some(at)
 }
 
-/// Adds a placeholder for each node's router: as its `gateway`, or else in routes to those nodes that
-/// are in other networks.
+/// Adds a placeholder for each node's router: as its `gateway`, or else in routes to those nodes
+/// that are in other networks.
 fn add_placeholders(port: &mut Port, taken: &mut BTreeSet<IpAddr>, gateway: bool) {
     let own = port.ends.iter().filter_map(|end| end.addresses.first());
     let nets: Vec<Net> = own.map(|own| Net::of(own.address, own.prefix)).collect();

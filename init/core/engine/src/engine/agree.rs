@@ -207,8 +207,8 @@ impl Engine {
     }
 
     /// How long to wait for votes. Newcomers have a few heartbeats. Members have deadtime: after
-    /// that they are dead, or refuse for a reason. So have all nodes before the first view, or a short
-    /// outage would let each of them start the groups alone.
+    /// that they are dead, or refuse for a reason. So have all nodes before the first view, or a
+    /// short outage would let each of them start the groups alone.
     fn vote_deadline(&self, voters: NodeSet) -> Now {
         let patience = |node: NodeId| {
             if self.is_member(node) || self.view().is_none() {

@@ -167,8 +167,8 @@ impl Engine {
         }
     }
 
-    /// Whether this node's half has the witness's vote, but this node cannot receive it, and a group
-    /// needs it.
+    /// Whether this node's half has the witness's vote, but this node cannot receive it, and a
+    /// group needs it.
     pub(super) fn misses_witness_vote(&self, id: GroupId) -> bool {
         let now = self.schedule.now;
         let is_leased = |node: NodeId| self.reported(node).is_some_and(|report| report.leased);

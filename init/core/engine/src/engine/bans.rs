@@ -2,7 +2,8 @@
 //!
 //! Owns the beginning and the end of bans for failures. A ban sends the group to a better node. If
 //! there is none, it only prolongs the outage, so the node lifts it after a back-off and the group
-//! is tried again. Each node decides that for itself from the plan, whichever release made the plan.
+//! is tried again. Each node decides that for itself from the plan, whichever release made the
+//! plan.
 
 use super::Engine;
 use crate::group::{BanCause, Member};
@@ -115,7 +116,8 @@ impl Engine {
         due.then(|| group.banned_at + back_off.min(limits::RETRY_LONGEST))
     }
 
-    /// Whether the plan has no node for a group, or there is no new plan because this node abstains.
+    /// Whether the plan has no node for a group, or there is no new plan because this node
+    /// abstains.
     fn is_unplaced(&self, id: GroupId) -> bool {
         self.plan.lines[id.index()].is_some_and(|line| line.nodes.is_empty())
             || (self.witness.is_some() && !self.holds_lease(self.schedule.now) && self.abstains())

@@ -8,8 +8,8 @@
 //! per half of its interval. While heartbeats get lost, one more goes out halfway between two
 //! ticks, because a lease spans few heartbeats.
 //!
-//! In a pair, a node that holds nothing lets its answer to a holder stand for its next heartbeat. That one goes
-//! out only if the following answer is late.
+//! In a pair, a node that holds nothing lets its answer to a holder stand for its next heartbeat.
+//! That one goes out only if the following answer is late.
 
 use core::ops::Range;
 

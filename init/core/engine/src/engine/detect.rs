@@ -139,7 +139,8 @@ impl Engine {
         }
     }
 
-    /// Whether a peer's last heartbeat said that it leaves, and holds nothing. Its silence is no failure.
+    /// Whether a peer's last heartbeat said that it leaves, and holds nothing. Its silence is no
+    /// failure.
     fn has_shut_down(&self, peer: NodeId) -> bool {
         let last = self.incarnation(peer).map(|incarnation| &incarnation.reported);
         last.is_some_and(|reported| reported.standing == Standing::Leaving && !reported.holds_any())
@@ -258,8 +259,8 @@ impl Engine {
         self.lease.ping.map(|sent| now - sent)
     }
 
-    /// Whether clients reach this node: every public path has carrier, BGP is up, and the ping group answered
-    /// not long ago.
+    /// Whether clients reach this node: every public path has carrier, BGP is up, and the ping
+    /// group answered not long ago.
     pub(super) fn reaches_clients(&self, now: Now) -> bool {
         let carrier = self.public().all(|path| self.detection.carriers[path.index()].up);
         let silence = limits::PING_SILENCE * self.config.timing.deadtime;

@@ -1,8 +1,8 @@
 //! Power fencing: silent nodes are switched off before anything is taken over from them.
 //!
-//! With this policy silence proves nothing. A holder keeps its groups, whoever it hears, and a taker
-//! begins only when the holder was switched off for certain ([`Gone::Fenced`]). Two nodes that no
-//! longer hear each other must not switch each other off. So they wait for different times.
+//! With this policy silence proves nothing. A holder keeps its groups, whoever it hears, and a
+//! taker begins only when the holder was switched off for certain ([`Gone::Fenced`]). Two nodes
+//! that no longer hear each other must not switch each other off. So they wait for different times.
 //!
 //! A fenced node boots again, and must not fence its peer in return while the partition lasts. So a
 //! node fences only a peer that it has *met* (shared a view with) since its boot. For any other
@@ -30,7 +30,8 @@ impl Engine {
             return;
         }
         for node in self.outsiders().iter() {
-            // A new incarnation holds no group, but may have borrowed a right before it fell silent.
+            // A new incarnation holds no group, but may have borrowed a right before it fell
+            // silent.
             let is_harmless = |gone| gone != Gone::Restarted || !self.waits_for_right_of(node);
             if self.alive(node).is_some() || self.gone(now, node).is_some_and(is_harmless) {
                 continue;
@@ -65,9 +66,9 @@ impl Engine {
         !self.views.joined_at(peer).is_zero() || self.holds_any() || has_all_data
     }
 
-    /// How long to wait before fencing. The active node comes first, unless it has lost its clients or
-    /// its peer has the only current replica. The two nodes get different times even if a cut has
-    /// hidden the peer's last start or stop.
+    /// How long to wait before fencing. The active node comes first, unless it has lost its clients
+    /// or its peer has the only current replica. The two nodes get different times even if a cut
+    /// has hidden the peer's last start or stop.
     fn fence_wait(&self, peer: NodeId) -> Now {
         let me = self.config.me;
         let last = self.incarnation(peer).map(|incarnation| &incarnation.reported);

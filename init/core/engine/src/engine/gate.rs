@@ -69,7 +69,8 @@ impl Engine {
     }
 
     /// Whether every exclusive resource of a group is down, or can do no harm while it stops: it is
-    /// behind a closed gate, or data of a group that is not guarded. The stop may then take as long as any other.
+    /// behind a closed gate, or data of a group that is not guarded. The stop may then take as long
+    /// as any other.
     pub(super) fn is_silenced(&self, id: GroupId) -> bool {
         let file = &self.config.groups[id.index()];
         group::exclusive(&self.config, file).all(|resource| {

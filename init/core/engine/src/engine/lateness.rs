@@ -55,8 +55,9 @@ impl Engine {
         if now <= ended + self.config.timing.lease { length } else { Now::ZERO }
     }
 
-    /// The least time that was left of the lease, in the last one or two [`limits::MARGIN_WINDOW`]s.
-    /// `None` if this node held no group then, or if its lease never expires.
+    /// The least time that was left of the lease, in the last one or two
+    /// [`limits::MARGIN_WINDOW`]s. `None` if this node held no group then, or if its lease never
+    /// expires.
     pub fn lease_margin(&self) -> Option<Now> {
         self.lateness.margins.into_iter().flatten().min()
     }

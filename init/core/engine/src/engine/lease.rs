@@ -322,8 +322,8 @@ impl Engine {
         })
     }
 
-    /// The longest time between two answers without a gap. Pings go out once or twice per keepalive,
-    /// and some may get lost. A silence longer than a lease is always a gap.
+    /// The longest time between two answers without a gap. Pings go out once or twice per
+    /// keepalive, and some may get lost. A silence longer than a lease is always a gap.
     pub(super) fn ping_patience(&self) -> Now {
         let timing = &self.config.timing;
         (timing.keepalive * 5 / 2).min(timing.lease)

@@ -30,8 +30,8 @@ impl Engine {
         }
     }
 
-    /// What heartbeats say of a promotion here: the state of the copy of mirrored data, or the score
-    /// of the instance. Other groups report whether this node reaches their servers.
+    /// What heartbeats say of a promotion here: the state of the copy of mirrored data, or the
+    /// score of the instance. Other groups report whether this node reaches their servers.
     pub(super) fn fit(&self, id: GroupId) -> Option<i16> {
         match self.data(id) {
             Some(_) => self.copy_word(id),

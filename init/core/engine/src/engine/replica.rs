@@ -1,11 +1,11 @@
 //! The local replica of a volume: whether it may serve, and whether it may write alone.
 //!
-//! Two nodes have a replica each. The replication below the engine keeps them in sync, freezes writes
-//! when the other replica is out of reach, and asks before it writes alone. One rule answers: a replica
-//! may write alone when it is known to be *current*, and the other node, its *partner*, has no *right
-//! to promote* any more. While the replicas are in sync, the nodes lend each other that right:
-//! [`recorded`] where the arbiter keeps a record, and else [`timed`]. See "Mirrored data" in
-//! `docs/internals/protocol.md`.
+//! Two nodes have a replica each. The replication below the engine keeps them in sync, freezes
+//! writes when the other replica is out of reach, and asks before it writes alone. One rule
+//! answers: a replica may write alone when it is known to be *current*, and the other node, its
+//! *partner*, has no *right to promote* any more. While the replicas are in sync, the nodes lend
+//! each other that right: [`recorded`] where the arbiter keeps a record, and else [`timed`]. See
+//! "Mirrored data" in `docs/internals/protocol.md`.
 //!
 //! A seized resource has no partner. Its data here is either usable by itself, or not at all.
 
@@ -47,7 +47,8 @@ pub(super) struct Replica {
     own: CopyStatus,
     timed: Timed,
     recorded: Recorded,
-    /// It has every acknowledged write. That stays true while this node holds the group with a lease.
+    /// It has every acknowledged write. That stays true while this node holds the group with a
+    /// lease.
     is_current: bool,
     /// Nothing from before then shows that it is current.
     doubted_at: Now,
@@ -261,8 +262,8 @@ impl Engine {
         shared.any(|it| it.own.asks && it.timed.lent_at().is_some())
     }
 
-    /// Whether a group may resume with its volume still mounted. No mount then shows that the replica
-    /// is current, and neither does a right while writes are frozen.
+    /// Whether a group may resume with its volume still mounted. No mount then shows that the
+    /// replica is current, and neither does a right while writes are frozen.
     pub(super) fn may_resume_mounted(&self, id: GroupId) -> bool {
         self.replica(id).is_none_or(|replica| {
             !replica.own.asks && (replica.own.state == CopyState::Alone || self.has_proof(replica))
@@ -303,8 +304,8 @@ impl Engine {
     }
 
     /// Whether no other node can hold a group at present. After its lease has expired, a node that
-    /// could not unmount needs what any start needs. It leaves that to a partner that has taken over,
-    /// while that is a member.
+    /// could not unmount needs what any start needs. It leaves that to a partner that has taken
+    /// over, while that is a member.
     fn may_write(&mut self, now: Now, id: GroupId, partner: NodeId) -> bool {
         let group = &self.groups[id.index()];
         let is_next = self.is_last_holder(self.config.me, id) || !self.is_member(partner);
@@ -347,16 +348,16 @@ impl Engine {
         }
     }
 
-    /// Whether a heartbeat or a question that was sent after `at` has renewed the lease. So this node
-    /// still receives, and has seen the arbiter's clock since.
+    /// Whether a heartbeat or a question that was sent after `at` has renewed the lease. So this
+    /// node still receives, and has seen the arbiter's clock since.
     fn is_renewed_since(&self, at: Now) -> bool {
         (self.suffices() && self.schedule.now >= at)
             || self.lease.is_renewed_since(at, self.config.timing.lease)
     }
 
-    /// Decides what to request from the arbiter and from the partner. A replica that is ahead claims even
-    /// if nothing waits for that: it got there by `vouch`, for a resync, by the partner's consent, or
-    /// because the other disk has failed.
+    /// Decides what to request from the arbiter and from the partner. A replica that is ahead
+    /// claims even if nothing waits for that: it got there by `vouch`, for a resync, by the
+    /// partner's consent, or because the other disk has failed.
     fn end_recorded_right(&mut self, n: usize, partner: NodeId, may_write: bool) {
         let me = self.config.me;
         let replica = &self.replicas[n];
@@ -416,8 +417,9 @@ impl Engine {
         }
     }
 
-    /// Handles a replica that asks, and has no proof. A start is given up. A frozen volume cannot be
-    /// unmounted, so it waits as long as that keeps nobody from serving. Then the node resets itself.
+    /// Handles a replica that asks, and has no proof. A start is given up. A frozen volume cannot
+    /// be unmounted, so it waits as long as that keeps nobody from serving. Then the node resets
+    /// itself.
     fn give_up_frozen(&mut self, now: Now, n: usize, id: GroupId, partner: NodeId) {
         let replica = self.replicas[n];
         let is_hopeless = replica.own.asks && self.is_copy_old(id);

@@ -1,14 +1,16 @@
 //! Adds or removes the last node while the cluster runs.
 //!
-//! In between, the nodes run a *transitional* file: the larger cluster's, with the smaller one's policy in
-//! [`Config::smaller`]. They count votes in one of two ways:
+//! In between, the nodes run a *transitional* file: the larger cluster's, with the smaller one's
+//! policy in [`Config::smaller`]. They count votes in one of two ways:
 //!
 //! - *small*, exactly like nodes with the smaller file, so that they can be rebooted in turn;
-//! - *full*, like the larger file, but without admitting the last node. Each such quorum is a small one too.
+//! - *full*, like the larger file, but without admitting the last node. Each such quorum is a small
+//!   one too.
 //!
-//! A small quorum and one with the last node can be disjoint, so they must never exist at the same time.
-//! Small counting begins only by an order when the last node is gone, and spreads by heartbeats. It ends
-//! on every node before that node is ready for the larger file, and the switch needs all of them.
+//! A small quorum and one with the last node can be disjoint, so they must never exist at the same
+//! time. Small counting begins only by an order when the last node is gone, and spreads by
+//! heartbeats. It ends on every node before that node is ready for the larger file, and the switch
+//! needs all of them.
 
 use super::Engine;
 use crate::config::{Config, SplitBrain};

@@ -5,8 +5,8 @@
 //! moment: the group is *suspended*. And it resumes even if it is unmanaged or in maintenance,
 //! because the operators left it running.
 //!
-//! A mirrored volume stays mounted during the suspension, which lasts while its writes are frozen. So
-//! its group is not released.
+//! A mirrored volume stays mounted during the suspension, which lasts while its writes are frozen.
+//! So its group is not released.
 
 use super::Engine;
 use super::desired_state::Desired;
@@ -19,8 +19,8 @@ use crate::types::{GroupId, NodeId, Now, ResourceId};
 
 impl Engine {
     /// Marks a group that should run here as interrupted by the lease's expiry. A running group is
-    /// also suspended, if the gates work and each of its exclusive resources stops at once or cannot
-    /// write alone.
+    /// also suspended, if the gates work and each of its exclusive resources stops at once or
+    /// cannot write alone.
     pub(super) fn interrupt(&mut self, now: Now, id: GroupId) {
         let config = &self.config;
         let file = &config.groups[id.index()];

@@ -177,8 +177,8 @@ impl Engine {
     }
 
     /// Proof beyond silence that a node holds nothing. It is valid for W only, of its file or this
-    /// node's: after its hold-back, a new incarnation may decide for itself. Where nodes are fenced, it
-    /// would have to switch this one off first.
+    /// node's: after its hold-back, a new incarnation may decide for itself. Where nodes are
+    /// fenced, it would have to switch this one off first.
     pub(super) fn gone(&self, now: Now, node: NodeId) -> Option<Gone> {
         let (gone, at) = self.grants.absent[node.index()].gone?;
         let incarnation = self.incarnation(node);
@@ -197,8 +197,8 @@ impl Engine {
             && (self.witness.is_some() || self.electorate().authority(members) == Authority::Own);
         self.reported(node).is_some_and(|reported| {
             let apart = reported.view.is_some() && reported.standing == Standing::Member;
-            // The views cannot merge while it misses a member of this one. If all of its own members hear
-            // this node, they wait, so this node need not.
+            // The views cannot merge while it misses a member of this one. If all of its own
+            // members hear this node, they wait, so this node need not.
             let waits = self.config.split_brain == SplitBrain::Accept
                 && reported.mesh.contains(self.config.me)
                 && !members.minus(reported.mesh).is_empty()
@@ -311,8 +311,8 @@ impl Engine {
         if self.groups[id.index()].phase != Phase::Stopping {
             self.end(now, id, Reason::Yield);
         }
-        // A guarded group stops in order. If that is late, the reset ends it in time. The other nodes
-        // count from the end of the lease, which may have come while this loop stood still.
+        // A guarded group stops in order. If that is late, the reset ends it in time. The other
+        // nodes count from the end of the lease, which may have come while this loop stood still.
         let since = self.lease_end().map_or(now, |end| end.clamp(self.gates.ticked, now));
         let release_by = if self.config.groups[id.index()].guarded {
             since + self.config.timing.guard - self.reset_margin()
@@ -518,7 +518,8 @@ impl Engine {
             })
     }
 
-    /// Begins the time limits again for resources that wait for their volume, or for an earlier member.
+    /// Begins the time limits again for resources that wait for their volume, or for an earlier
+    /// member.
     fn spare_blocked_members(&mut self, now: Now) {
         for id in self.config.group_ids() {
             let is_blocked = self.is_blocked_by_volume(id);

@@ -1,13 +1,14 @@
 //! A node that reaches no server of a group's balancer or route gives way to a node that does.
 //!
-//! Owns that decision. Nodes compare how many of the group's balancers and routes they cannot serve.
-//! Each reports the worst number that its health checks allow, and judges itself by the best one, so
-//! servers that fail for all nodes move nothing. Placement moves a group away from a node that gives way;
-//! a clone stays, and its routes are withdrawn.
+//! Owns that decision. Nodes compare how many of the group's balancers and routes they cannot
+//! serve. Each reports the worst number that its health checks allow, and judges itself by the best
+//! one, so servers that fail for all nodes move nothing. Placement moves a group away from a node
+//! that gives way; a clone stays, and its routes are withdrawn.
 //!
-//! Heartbeats carry the number and the decision in [`GroupLine::fit`](crate::codec::GroupLine::fit), where
-//! older releases ignore them. A group that promotes uses the line of its clone. One with mirrored data has no
-//! room there, and takes no part.
+//! Heartbeats carry the number and the decision in
+//! [`GroupLine::fit`](crate::codec::GroupLine::fit), where older releases ignore them. A group that
+//! promotes uses the line of its clone. One with mirrored data has no room there, and takes no
+//! part.
 
 use core::cmp::Reverse;
 
@@ -66,7 +67,8 @@ impl Servers {
         };
         if !self.gives_way {
             self.worse_since = (own.certainly > best).then(|| self.worse_since.unwrap_or(now));
-            // Nodes notice a failure of the servers nearly at once, and their return up to a round apart.
+            // Nodes notice a failure of the servers nearly at once, and their return up to a round
+            // apart.
             self.due_at = self.worse_since.map(|since| {
                 let may_have_returned = since < self.improved_at + own.round + limits::SERVERS_NEWS;
                 let longer = if may_have_returned || own.is_hasty { own.round } else { Now::ZERO };

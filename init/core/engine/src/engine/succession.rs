@@ -73,9 +73,9 @@ impl Engine {
         self.plan.nodes(id).contains(self.config.me)
     }
 
-    /// Takes the offer to cancel a [`crate::surface::Effect::Stop`] that the caller has put off: the
-    /// resource still runs. True if its group starts here again, under the conditions of any start.
-    /// Then the stop must be neither carried out nor answered.
+    /// Takes the offer to cancel a [`crate::surface::Effect::Stop`] that the caller has put off:
+    /// the resource still runs. True if its group starts here again, under the conditions of any
+    /// start. Then the stop must be neither carried out nor answered.
     pub fn cancel_stop(&mut self, now: Now, resource: ResourceId) -> bool {
         let is_stopping = matches!(self.resources[resource.index()], Member::Stopping { .. });
         let id = self.group_of(resource).filter(|_| is_stopping && self.is_returning(resource));

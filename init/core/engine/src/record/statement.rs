@@ -1,8 +1,8 @@
 //! What nodes state about records, in heartbeats and on the state partition.
 //!
-//! A statement has the layout of an operator's register that every release ignores: `Unmanaged` with
-//! a value above 1. So an older release accepts the heartbeat. On its state partition it drops the
-//! statements with its first write, as it must, because it does not keep them true.
+//! A statement has the layout of an operator's register that every release ignores: `Unmanaged`
+//! with a value above 1. So an older release accepts the heartbeat. On its state partition it drops
+//! the statements with its first write, as it must, because it does not keep them true.
 //!
 //! ```text
 //! key: the volume's tag | value: the id, or 2 | epoch: 0 | counter: the number | node: the kind
@@ -24,11 +24,13 @@ pub(crate) enum Statement {
     Holds(Option<Generation>),
     /// The right in the sender's memory. It could not read its disk, which may have another one.
     HoldsAtLeast(Option<Generation>),
-    /// Only on disk: the right is for the replica with this [`crate::surface::CopyStatus::data_id`].
+    /// Only on disk: the right is for the replica with this
+    /// [`crate::surface::CopyStatus::data_id`].
     DataId(u32),
     /// The replicas are in sync, so the partner may take this right.
     Offers(Generation),
-    /// The sender's replica is current and wants to write alone, so the partner must give its right up.
+    /// The sender's replica is current and wants to write alone, so the partner must give its right
+    /// up.
     Recalls,
     /// [`super::Request::claim`], for the voter.
     Requests(Option<Generation>),

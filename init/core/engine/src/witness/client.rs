@@ -97,7 +97,8 @@ impl Client {
 
     /// The same, with requests about records.
     pub(crate) fn ask_with(&mut self, now: Now, side: NodeSet, requests: Requests) -> WitnessFrame {
-        // A witness that falls silent may have been rolled back, and reject a question with requests.
+        // A witness that falls silent may have been rolled back, and reject a question with
+        // requests.
         let takes_requests =
             self.newest.is_some_and(|(answer, at)| answer.kept.is_some() && now <= at + self.wait);
         self.codec.ask(&Question {

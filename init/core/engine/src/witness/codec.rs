@@ -7,9 +7,10 @@
 //! version 1 | kind 1 | cluster id 4, LE | body (postcard) | MAC 16
 //! ```
 //!
-//! Every release knows the question of kind 1 and the answer of kind 2. The other kinds append a field
-//! to one of those, and older releases reject them. So a node shows what it reads by the two lowest
-//! bits of the echoed clock (`Dialect`), and sends requests only to a witness that shows records.
+//! Every release knows the question of kind 1 and the answer of kind 2. The other kinds append a
+//! field to one of those, and older releases reject them. So a node shows what it reads by the two
+//! lowest bits of the echoed clock (`Dialect`), and sends requests only to a witness that shows
+//! records.
 //!
 //! | kind | appends | to |
 //! | --- | --- | --- |
@@ -116,7 +117,8 @@ pub struct Answer {
     /// asker. Only for nodes of older releases.
     #[serde(skip)]
     pub last_rival: Option<u64>,
-    /// `None` from a witness of an older release, and for a question that echoes none of its challenges.
+    /// `None` from a witness of an older release, and for a question that echoes none of its
+    /// challenges.
     #[serde(skip)]
     pub kept: Option<Kept>,
 }

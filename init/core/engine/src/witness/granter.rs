@@ -1,7 +1,7 @@
 //! The witness's decision for one cluster: which side gets its grant.
 //!
-//! Owns the grants, the records of volumes, and the known incarnations of nodes. The parent module explains the rules. Time,
-//! the witness's incarnation and decoded messages are arguments.
+//! Owns the grants, the records of volumes, and the known incarnations of nodes. The parent module
+//! explains the rules. Time, the witness's incarnation and decoded messages are arguments.
 
 use heapless::Vec;
 
@@ -44,8 +44,8 @@ struct Life {
 }
 
 impl Granter {
-    /// Creates a witness that has just started. It grants nothing for `hold_off`. `stored` is what it
-    /// has read from its disk, or `None` if it has no disk.
+    /// Creates a witness that has just started. It grants nothing for `hold_off`. `stored` is what
+    /// it has read from its disk, or `None` if it has no disk.
     pub fn new(life: u64, hold_off: Now, now: Now, stored: Option<Table>) -> Granter {
         Granter {
             life,
@@ -68,8 +68,8 @@ impl Granter {
         self.records.shown()
     }
 
-    /// Takes the result of a write: the table that is on the disk, or `None` if the write has failed
-    /// or is overdue.
+    /// Takes the result of a write: the table that is on the disk, or `None` if the write has
+    /// failed or is overdue.
     pub fn handle_stored(&mut self, table: Option<Table>) {
         self.is_disk_failing = table.is_none();
         if let Some(table) = table {

@@ -45,7 +45,8 @@ fn what_comes_after_a_failed_member_is_stopped_and_started_after_it() {
     world.one_owner();
 }
 
-/// Moves a chain to B, where its services take so long to start, and returns when the first one begins.
+/// Moves a chain to B, where its services take so long to start, and returns when the first one
+/// begins.
 fn starting_on_b(is_early: bool, [web, base]: [u64; 2]) -> World {
     let mut world = chain(|config| {
         config.resources[WEB.index()].start_timeout = ms(60_000);

@@ -88,7 +88,8 @@ impl Prober {
         self.config = config;
     }
 
-    /// Forgets the probe in flight and the failed ones, and sends the next one an interval from now.
+    /// Forgets the probe in flight and the failed ones, and sends the next one an interval from
+    /// now.
     pub(crate) fn postpone(&mut self, now: Now) {
         self.next = Next::At(now.saturating_add(self.config.interval));
         self.bad = 0;

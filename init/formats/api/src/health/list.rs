@@ -46,7 +46,8 @@ impl Status {
         }
     }
 
-    /// Adds what keeps another node from using its replicas. This node sees only that they are missing.
+    /// Adds what keeps another node from using its replicas. This node sees only that they are
+    /// missing.
     pub fn add_replicas(&mut self, node: &str, volumes: &[Volume]) {
         for Volume { name, problem, .. } in volumes {
             if let Some(text) = problem {

@@ -9,7 +9,8 @@ use crate::{Applied, DegradedBond, KeyStep, ServiceVersion};
 /// `GET`: the node's [`PeerReport`]. For other nodes.
 pub const ACTIVE: &str = "/v1/active";
 
-/// `GET`: the sealed update that led to the active configuration. For other nodes and `kodo rollback`.
+/// `GET`: the sealed update that led to the active configuration. For other nodes and
+/// `kodo rollback`.
 pub const ACTIVE_UPDATE: &str = "/v1/active/update";
 
 /// `POST`: stages a sealed update.

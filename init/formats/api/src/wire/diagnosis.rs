@@ -13,7 +13,8 @@ pub const CONNECTIONS: &str = "/v1/connections";
 pub const CONNECTIONS_DELETE: &str = "/v1/connections/delete";
 /// `POST`: a [`NetTest`]. Answers with a stream of [`Line`]s, each with an [`Attempt`].
 pub const NET_TEST: &str = "/v1/net/test";
-/// `POST`: a sealed request of `kodo run`. The first one is answered with a stream of sealed events.
+/// `POST`: a sealed request of `kodo run`. The first one is answered with a stream of sealed
+/// events.
 pub const RUN: &str = "/v1/run";
 /// The longest time of such a stream.
 pub const LONGEST_RUN: Duration = Duration::from_secs(24 * 3600);
@@ -124,7 +125,8 @@ pub enum ConnectionKind {
     Flow,
 }
 
-/// A connection. A port is 0 if the protocol has none; a ping has its identifier as the source port.
+/// A connection. A port is 0 if the protocol has none; a ping has its identifier as the source
+/// port.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Connection {

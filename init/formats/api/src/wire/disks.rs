@@ -13,8 +13,8 @@ pub const DISK_COMMAND: &str = "/v1/disks/command";
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct NodeDisk {
-    /// Its serial number, by which commands name it. If it has none, or shares it with another disk,
-    /// its bus address follows after an `@`.
+    /// Its serial number, by which commands name it. If it has none, or shares it with another
+    /// disk, its bus address follows after an `@`.
     pub serial: String,
     /// Its vendor and model; may be empty.
     pub model: String,

@@ -8,7 +8,8 @@ use crate::Level;
 /// `GET`: the [`Events`] of all nodes; `?limit=N` for the newest only. With `?after=SEQ`, only the
 /// events of the answering node since its boot, from that number on.
 pub const EVENTS: &str = "/v1/events";
-/// `GET`: the [`Output`] of the node's services, from line `?after=SEQ` on; `?service=NAME` for one.
+/// `GET`: the [`Output`] of the node's services, from line `?after=SEQ` on; `?service=NAME` for
+/// one.
 pub const OUTPUT: &str = "/v1/output";
 /// `GET`: the kernel's log, as [`Output`].
 pub const KERNEL_LOG: &str = "/v1/kernel";

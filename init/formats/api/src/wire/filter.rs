@@ -85,7 +85,8 @@ pub struct FilterRule {
     pub bytes: u64,
 }
 
-/// The replication of a gateway's connections. The active node knows of all others, a standby of itself.
+/// The replication of a gateway's connections. The active node knows of all others, a standby of
+/// itself.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct ForwardedTable {

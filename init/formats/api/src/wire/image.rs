@@ -11,8 +11,9 @@ pub const IMAGE_START: &str = "/v1/image/start";
 pub const IMAGE_REBOOT: &str = "/v1/image/reboot";
 /// `POST`: the node forgets its last rollback, and an uploaded image that it has not booted.
 pub const IMAGE_CLEAR: &str = "/v1/image/clear";
-/// `POST`: the sealed cluster file and listings of an image. The answer is a [`FileRead`](crate::FileRead)
-/// with the applied settings that the image would replace. Since 0.4.0.
+/// `POST`: the sealed cluster file and listings of an image. The answer is a
+/// [`FileRead`](crate::FileRead) with the applied settings that the image would replace. Since
+/// 0.4.0.
 pub const IMAGE_DIFF: &str = "/v1/image/diff";
 /// `GET`: the node's own [`Rollback`], or `null`. For other nodes.
 pub const ACTIVE_ROLLBACK: &str = "/v1/active/rollback";
@@ -32,7 +33,8 @@ pub struct Slots {
     /// Whether the machine has booted by UEFI; absent from an older node.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub uefi: Option<bool>,
-    /// Bytes of the packed image that it keeps in memory to boot other nodes. The machine's total lacks them.
+    /// Bytes of the packed image that it keeps in memory to boot other nodes. The machine's total
+    /// lacks them.
     #[serde(default)]
     pub retained: u64,
     /// Progress of a new image. Unknown while `slot` is empty.
@@ -93,7 +95,8 @@ pub struct Rollback {
     pub image: String,
     /// Why it failed.
     pub reason: String,
-    /// The last lines that services printed, which may contain secrets. Only that node reports them.
+    /// The last lines that services printed, which may contain secrets. Only that node reports
+    /// them.
     #[serde(default)]
     pub output: String,
 }

@@ -85,7 +85,8 @@ pub struct NetQueues {
     pub ring: Option<u32>,
     /// The processors that may get the NIC's interrupts. Empty for a NIC without MSI.
     pub interrupts: String,
-    /// The processors to which packets are passed by their flow (RPS). Empty if they stay where they arrive.
+    /// The processors to which packets are passed by their flow (RPS). Empty if they stay where
+    /// they arrive.
     pub rps: String,
     /// Whether kernel threads receive the packets, which may run on any processor.
     pub threads: bool,

@@ -35,7 +35,8 @@ pub enum Order {
     },
     /// Take over the groups of silent nodes. The operator confirms that these nodes are dead.
     TakeoverAnyway,
-    /// A step of `kodo resize`: count votes without the last node. All others have stored the transitional file.
+    /// A step of `kodo resize`: count votes without the last node. All others have stored the
+    /// transitional file.
     Shrink {},
     /// Break the node that answers, on purpose.
     Drill { kind: DrillKind },
@@ -43,7 +44,8 @@ pub enum Order {
     Halt { kind: HaltKind },
     /// On: the real server with this address, with or without a port, gets no new clients.
     Drain { server: String, on: bool },
-    /// The group's active node replaces the proxy's certificate from ACME now. The status shows the result.
+    /// The group's active node replaces the proxy's certificate from ACME now. The status shows the
+    /// result.
     #[serde(rename = "certificate/renew")]
     Renew {
         #[cfg_attr(feature = "schema", schemars(with = "String"))]

@@ -1,4 +1,5 @@
-//! What the page, metrics and SNMP need beside the status: all nodes' reports, load and predictions.
+//! What the page, metrics and SNMP need beside the status: all nodes' reports, load and
+//! predictions.
 
 use std::collections::BTreeMap;
 
@@ -181,8 +182,8 @@ pub struct Interface {
 pub struct Clock {
     /// Milliseconds since 1970 (UTC).
     pub time_ms: u64,
-    /// Whether NTP servers have confirmed it within the last hour, and not disputed it since; `null`
-    /// if the file names none.
+    /// Whether NTP servers have confirmed it within the last hour, and not disputed it since;
+    /// `null` if the file names none.
     pub synchronized: Option<bool>,
     /// What is wrong with the servers' answers, if anything.
     #[serde(default, skip_serializing_if = "Option::is_none")]

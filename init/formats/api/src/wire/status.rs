@@ -78,8 +78,8 @@ pub struct Status {
     /// What keeps this node from taking over from missing nodes.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub holdup: Option<Holdup>,
-    /// The least time that was left of this node's lease in the last five to ten minutes. Absent if it
-    /// held no group then, or if its lease never expires.
+    /// The least time that was left of this node's lease in the last five to ten minutes. Absent if
+    /// it held no group then, or if its lease never expires.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub lease_margin_ms: Option<u64>,
     /// Whether maintenance is on: the cluster starts, stops and moves nothing.

@@ -7,8 +7,8 @@ use crate::{
     IMAGE_DIFF, NET_TEST, RUN,
 };
 
-/// The most time that a request gets beyond its usual limit. A busy node gives transfers and the check
-/// of a cluster file little of its processor.
+/// The most time that a request gets beyond its usual limit. A busy node gives transfers and the
+/// check of a cluster file little of its processor.
 pub const MOST_EXTRA_TIME: Duration = Duration::from_secs(40);
 
 /// The extra time for a body of this length.

@@ -26,7 +26,8 @@ pub struct Volume {
     /// Whether its requests wait for a disk, on this node or the other one.
     #[serde(default)]
     pub stalled: bool,
-    /// What the replica on this node waits for or risks; `null` if it is in sync, or nothing is to say.
+    /// What the replica on this node waits for or risks; `null` if it is in sync, or nothing is to
+    /// say.
     pub risk: Option<ReplicaRisk>,
     /// How the witness or voter keeps the record of current replicas; `null` if there is no such
     /// machine, or it has not answered yet.
@@ -54,7 +55,8 @@ pub struct Volume {
     /// Whether a comparison found differences that wait for an operator's `discard`.
     #[serde(default)]
     pub contested: bool,
-    /// What keeps the replicas from being used or connected, with the remedy; `null` if nothing does.
+    /// What keeps the replicas from being used or connected, with the remedy; `null` if nothing
+    /// does.
     pub problem: Option<String>,
     /// Bytes that services can still write; `null` unless it is mounted on this node.
     pub free: Option<u64>,
@@ -210,7 +212,8 @@ pub enum VolumeAction {
     /// Overwrite the replica on NODE with the other one, after a split brain or a comparison that
     /// found differences.
     Discard,
-    /// Let the replica on NODE serve although it may be old, because the other one is lost for good.
+    /// Let the replica on NODE serve although it may be old, because the other one is lost for
+    /// good.
     Vouch,
     /// Copy the blocks that a comparison found to differ from this replica to the other one. `kodo`
     /// sends it for a `discard` of that replica.

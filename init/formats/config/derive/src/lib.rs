@@ -1,9 +1,10 @@
-//! `#[derive(Documented)]`: makes the doc comments of a table's struct and of its fields available as
-//! constants. The JSON Schema and the reference of the cluster file are made from them.
+//! `#[derive(Documented)]`: makes the doc comments of a table's struct and of its fields available
+//! as constants. The JSON Schema and the reference of the cluster file are made from them.
 
 use proc_macro::{Delimiter, TokenStream, TokenTree};
 
-/// Implements the trait `Documented` of `kodo-config`, for a struct with named fields and no generics.
+/// Implements the trait `Documented` of `kodo-config`, for a struct with named fields and no
+/// generics.
 #[proc_macro_derive(Documented)]
 pub fn documented(input: TokenStream) -> TokenStream {
     let tokens: Vec<_> = input.into_iter().collect();

@@ -1,4 +1,5 @@
-//! The differences between two files of one cluster, and whether running nodes can change over from one file to the other.
+//! The differences between two files of one cluster, and whether running nodes can change over from
+//! one file to the other.
 
 use kodo_engine::{GroupId, reload};
 use kodo_sealed::bundle::NEW_KEY;
@@ -12,8 +13,8 @@ use crate::shared::changes::{Change, List, Takes};
 use crate::shared::changes::{MODULES, PROGRAM};
 
 impl Cluster {
-    /// The differences from an older file of this cluster, in the order of the file, for nodes whose
-    /// image was built from that file.
+    /// The differences from an older file of this cluster, in the order of the file, for nodes
+    /// whose image was built from that file.
     #[must_use]
     pub fn changes(&self, old: &Cluster) -> Vec<Change> {
         let mut list = List::default();

@@ -2,9 +2,9 @@
 //! the netstack.
 //!
 //! Owns the numbering. Nodes, paths, ports, lines, VIPs and services keep their position in the
-//! file. Resources are the services, the VIPs, the volumes, then the roles of groups that promote, in
-//! the order of the groups. The limits of all parts were checked with the file, so nothing here can
-//! overflow.
+//! file. Resources are the services, the VIPs, the volumes, then the roles of groups that promote,
+//! in the order of the groups. The limits of all parts were checked with the file, so nothing here
+//! can overflow.
 
 mod network;
 

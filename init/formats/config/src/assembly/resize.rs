@@ -1,4 +1,5 @@
-//! Which clusters can gain or lose a node while they run, and the key `resizing` of their transitional file.
+//! Which clusters can gain or lose a node while they run, and the key `resizing` of their
+//! transitional file.
 
 use kodo_engine::config::{SplitBrain as Rule, Tie};
 use toml::Spanned;

@@ -44,7 +44,8 @@ pub struct Group {
     /// Whether it is tried again on banned nodes while it is down.
     #[serde(skip)]
     pub retry_when_down: bool,
-    /// Whether it stops while its services that run everywhere, and its proxies, are healthy on no node.
+    /// Whether it stops while its services that run everywhere, and its proxies, are healthy on no
+    /// node.
     #[serde(skip)]
     pub requires_services: bool,
     /// Without that requirement: the position of the clone that has those services.

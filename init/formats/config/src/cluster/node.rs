@@ -19,7 +19,8 @@ pub struct Node {
     pub votes: u8,
     /// The node votes and runs nothing.
     pub voter: bool,
-    /// How much the node carries, in the units of [`Group::weight`](super::Group::weight); `u16::MAX` is no limit.
+    /// How much the node carries, in the units of [`Group::weight`](super::Group::weight);
+    /// `u16::MAX` is no limit.
     pub capacity: u16,
     /// The name of the partition that keeps operators' orders through a loss of power.
     pub state_partition: Option<String>,

@@ -56,7 +56,8 @@ pub struct Proxy {
     /// Whether it has the short form, whose last route waits while its service restarts.
     #[serde(skip)]
     pub(crate) is_short: bool,
-    /// Whether it passes TCP on. Like the following keys, it enters the file's hash only where it is set.
+    /// Whether it passes TCP on. Like the following keys, it enters the file's hash only where it
+    /// is set.
     #[serde(skip_serializing_if = "core::ops::Not::not")]
     pub tcp: bool,
     /// The networks whose connections begin with the PROXY protocol.

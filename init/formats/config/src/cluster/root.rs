@@ -55,7 +55,8 @@ pub struct Root {
     /// exit. An empty list turns the recipe's test off.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub check_arguments: Option<Vec<String>>,
-    /// Whether that test is the recipe's, which does not know what the service's own `before_start` makes.
+    /// Whether that test is the recipe's, which does not know what the service's own `before_start`
+    /// makes.
     #[serde(skip)]
     pub check_lacks_hook: bool,
     /// The size limit of `/dev/shm` in bytes; `None` for the default.

@@ -21,7 +21,8 @@ pub struct Service {
     pub kind: ServiceKind,
     /// The TCP port on which clients reach it; 0 for a worker.
     pub port: u16,
-    /// Further ports on which it listens. Like other newer keys, it enters the hash only where it is set.
+    /// Further ports on which it listens. Like other newer keys, it enters the hash only where it
+    /// is set.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     pub other_ports: Vec<u16>,
     /// The limit of open files of each process, unless that follows the node's memory.
@@ -124,8 +125,8 @@ impl Service {
         self.start_timeout.max(Duration::from_secs(60))
     }
 
-    /// [`Service::start_timeout`] before its recipe was improved. A file that was accepted with that
-    /// time is not refused because of a longer default.
+    /// [`Service::start_timeout`] before its recipe was improved. A file that was accepted with
+    /// that time is not refused because of a longer default.
     pub(crate) fn released_start_timeout(&self) -> Duration {
         self.hashed.as_deref().unwrap_or(self).start_timeout
     }

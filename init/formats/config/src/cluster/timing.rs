@@ -57,8 +57,8 @@ pub enum Profile {
     Lab,
     /// For hardware that was measured to keep these times: 40 ms and 200 ms.
     Fast,
-    /// For quiet physical machines: as many heartbeats as the default, and the shortest deadtime that
-    /// tolerates the loss of one.
+    /// For quiet physical machines: as many heartbeats as the default, and the shortest deadtime
+    /// that tolerates the loss of one.
     Prompt,
     /// For dedicated hardware: 10 ms and 45 ms.
     Instant,

@@ -21,8 +21,8 @@ use crate::shared::value::{Hex256, Name, Text};
 const ADMIN_PORT: u16 = 5580;
 const EXAMPLE_TOKEN: &str = "kodo-example-token";
 
-/// Enables the [API](api.md) on each node's own LAN and management addresses. Without `[admin]` there is no
-/// API, and nodes cannot fetch configuration changes that they missed.
+/// Enables the [API](api.md) on each node's own LAN and management addresses. Without `[admin]`
+/// there is no API, and nodes cannot fetch configuration changes that they missed.
 ///
 /// Change: live
 #[derive(Debug, Deserialize, Documented)]
@@ -33,11 +33,11 @@ pub(crate) struct Table {
     ///
     /// Change: image
     pub(crate) port: Option<Spanned<u16>>,
-    /// A file with the operators' tokens instead of `[[admin.token]]` tables, made by `kodo keygen --token
-    /// NAME FILE`.
+    /// A file with the operators' tokens instead of `[[admin.token]]` tables, made by
+    /// `kodo keygen --token NAME FILE`.
     pub(crate) tokens_file: Option<Spanned<String>>,
-    /// `"required"`: [HTTPS only](../deploy/security.md#tls). `"both"`: HTTPS and HTTP, for the time in
-    /// which clients switch to HTTPS.
+    /// `"required"`: [HTTPS only](../deploy/security.md#tls). `"both"`: HTTPS and HTTP, for the
+    /// time in which clients switch to HTTPS.
     ///
     /// Default: `"off"`, with a warning
     pub(crate) tls: Option<Text<kodo_settings::admin::TlsMode>>,

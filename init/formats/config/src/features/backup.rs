@@ -40,8 +40,8 @@ const LOGINS: [[&str; 2]; 2] = [
     ["RESTIC_REST_USERNAME", "RESTIC_REST_PASSWORD"],
 ];
 
-/// Scheduled, encrypted [backups of a volume](../operate/backups.md), made by restic while the services run.
-/// Adding one needs a new image.
+/// Scheduled, encrypted [backups of a volume](../operate/backups.md), made by restic while the
+/// services run. Adding one needs a new image.
 ///
 /// Change: live
 #[derive(Debug, Deserialize, Documented)]
@@ -54,12 +54,13 @@ pub(crate) struct Table {
     ///
     /// Change: image
     volume: Text<Name>,
-    /// `"s3:https://HOST/BUCKET/PATH"` or `"rest:https://HOST:PORT/PATH"`. The first backup creates it.
+    /// `"s3:https://HOST/BUCKET/PATH"` or `"rest:https://HOST:PORT/PATH"`. The first backup creates
+    /// it.
     repository: Spanned<String>,
     /// A file with the password that encrypts the backups. **Keep a copy elsewhere.**
     password_file: Spanned<String>,
-    /// A file with the login: `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, or `RESTIC_REST_USERNAME` and
-    /// `RESTIC_REST_PASSWORD`. It may also set restic's other variables.
+    /// A file with the login: `AWS_ACCESS_KEY_ID` and `AWS_SECRET_ACCESS_KEY`, or
+    /// `RESTIC_REST_USERNAME` and `RESTIC_REST_PASSWORD`. It may also set restic's other variables.
     ///
     /// Default: none
     environment_file: Option<Spanned<String>>,
@@ -69,8 +70,9 @@ pub(crate) struct Table {
     ca_file: Option<Spanned<String>>,
     /// The times of the backups, as for a [job](../configure/jobs.md#scheduled-jobs), in UTC.
     schedule: Spanned<String>,
-    /// The backups that stay, besides those of the last 24 hours: `["7 daily", "4 weekly", "12 monthly"]`.
-    /// The other periods are `hourly` and `yearly`. Omit it for an append-only repository.
+    /// The backups that stay, besides those of the last 24 hours:
+    /// `["7 daily", "4 weekly", "12 monthly"]`. The other periods are `hourly` and `yearly`. Omit
+    /// it for an append-only repository.
     ///
     /// Default: all stay
     keep: Option<Vec<Text<Keep>>>,

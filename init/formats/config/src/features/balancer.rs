@@ -43,8 +43,8 @@ const SH_SLOTS: u32 = 256;
 /// Control ports that the kernel's FTP helper takes.
 const FTP_PORTS: usize = 8;
 
-/// A [load balancer](../configure/balancer.md). The first balancer, the first list of ports, and a new FTP
-/// port need a new image.
+/// A [load balancer](../configure/balancer.md). The first balancer, the first list of ports, and a
+/// new FTP port need a new image.
 ///
 /// Change: live
 #[derive(Debug, Deserialize, Documented)]
@@ -61,8 +61,8 @@ pub(crate) struct Table {
     ///
     /// Default: the VIP's only address
     address: Option<Text<IpAddr>>,
-    /// A port, or a list of up to 16. A list becomes one IPVS service (by a firewall mark): a sticky client
-    /// gets the same server on all ports.
+    /// A port, or a list of up to 16. A list becomes one IPVS service (by a firewall mark): a
+    /// sticky client gets the same server on all ports.
     port: Spanned<Ports>,
     /// `"tcp"`, `"udp"`, or `"ftp"` for TCP with FTP's data connections, active and passive.
     ///
@@ -72,8 +72,8 @@ pub(crate) struct Table {
     ///
     /// Default: `"nat"`
     forward: Option<Text<Forward>>,
-    /// ipvsadm's names: `rr`, `wrr`, `lc`, `wlc`, `lblc`, `lblcr`, `dh`, `sh`, `sed`, `nq`, `mh`, `fo`,
-    /// `ovf`, `twos`.
+    /// ipvsadm's names: `rr`, `wrr`, `lc`, `wlc`, `lblc`, `lblcr`, `dh`, `sh`, `sed`, `nq`, `mh`,
+    /// `fo`, `ovf`, `twos`.
     ///
     /// Default: `"wlc"`
     schedule: Option<Text<Scheduler>>,
@@ -93,8 +93,8 @@ pub(crate) struct Table {
 /// Change: live
 #[derive(Debug, Deserialize, Documented)]
 pub(crate) struct ServerTable {
-    /// `"10.1.0.21"`, or with another port `"10.1.0.21:8080"`, `"[fd00::21]:8080"`. The server's port may
-    /// differ from the balancer's only with NAT and a single `port`.
+    /// `"10.1.0.21"`, or with another port `"10.1.0.21:8080"`, `"[fd00::21]:8080"`. The server's
+    /// port may differ from the balancer's only with NAT and a single `port`.
     address: Text<Endpoint>,
     /// 0 to 65535. With 0 the server keeps its connections and gets no new ones.
     ///

@@ -40,21 +40,21 @@ const HOLD_TIMES: core::ops::RangeInclusive<Duration> =
 pub(crate) struct Table {
     /// The AS number of all nodes.
     asn: Spanned<u32>,
-    /// The interval between BFD (failure detection) packets, from 10 ms to 3 s. Three missed packets end a
-    /// session.
+    /// The interval between BFD (failure detection) packets, from 10 ms to 3 s. Three missed
+    /// packets end a session.
     ///
     /// Default: `"300ms"`
     bfd: Option<Text<Duration>>,
 }
 
-/// A BGP peer of the preceding `[[node]]`. Adding a node's first peer, or removing its last, needs a new
-/// image.
+/// A BGP peer of the preceding `[[node]]`. Adding a node's first peer, or removing its last, needs
+/// a new image.
 ///
 /// Change: live
 #[derive(Debug, Deserialize, Documented)]
 pub(crate) struct PeerTable {
-    /// A router's address. A node can have at most 8 peers. IPv6 VIPs need a peer with a global or unique
-    /// local IPv6 address, and an IPv6 `gateway`.
+    /// A router's address. A node can have at most 8 peers. IPv6 VIPs need a peer with a global or
+    /// unique local IPv6 address, and an IPv6 `gateway`.
     peer: Text<IpAddr>,
     /// The router's AS number.
     asn: Spanned<u32>,
@@ -70,8 +70,8 @@ pub(crate) struct PeerTable {
     ///
     /// Default: `"9s"`
     hold_time: Option<Text<Duration>>,
-    /// GTSM (RFC 5082). The router must use it too. With GTSM, a router that runs FRR 8 expects multihop
-    /// BFD, so add `multihop = 1`.
+    /// GTSM (RFC 5082). The router must use it too. With GTSM, a router that runs FRR 8 expects
+    /// multihop BFD, so add `multihop = 1`.
     ///
     /// Default: `false`
     #[serde(default)]

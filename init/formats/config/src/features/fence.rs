@@ -36,14 +36,15 @@ pub(crate) struct Table {
     pub(crate) user: Spanned<String>,
     /// That user's password. Anyone who can read the cluster file can read it.
     pub(crate) password: Option<Text<Secret>>,
-    /// Instead of `password`: a file that contains only the password. Spaces count as part of the password.
+    /// Instead of `password`: a file that contains only the password. Spaces count as part of the
+    /// password.
     pub(crate) password_file: Option<Spanned<String>>,
     /// For a Redfish BMC with several systems: the last part of this machine's Redfish URL.
     ///
     /// Default: the only one
     pub(crate) system: Option<Spanned<String>>,
-    /// Fencing succeeds only if all BMCs of one level succeed, as is needed for two power supplies. If one
-    /// of them fails, the next level is tried.
+    /// Fencing succeeds only if all BMCs of one level succeed, as is needed for two power supplies.
+    /// If one of them fails, the next level is tried.
     ///
     /// Default: `1`
     pub(crate) level: Option<Spanned<u8>>,

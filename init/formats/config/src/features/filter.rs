@@ -38,8 +38,8 @@ const RULES: usize = 68 << 10;
 
 type List<T> = Option<Spanned<Vec<Text<T>>>>;
 
-/// Turns the [packet filter](../configure/filter.md) on. A cluster needs a new image when it first uses the
-/// filter or NAT, and when it stops using both.
+/// Turns the [packet filter](../configure/filter.md) on. A cluster needs a new image when it first
+/// uses the filter or NAT, and when it stops using both.
 ///
 /// Change: live
 #[derive(Debug, Deserialize, Documented)]
@@ -64,8 +64,9 @@ pub(crate) struct Table {
 /// Change: live
 #[derive(Debug, Deserialize, Documented)]
 pub(crate) struct RuleTable {
-    /// `true`: the rule applies to packets that the node routes, not to packets for the node itself, its
-    /// proxies or its balancers. The [network ports](../deploy/networks.md) need `forward = true` too.
+    /// `true`: the rule applies to packets that the node routes, not to packets for the node
+    /// itself, its proxies or its balancers. The [network ports](../deploy/networks.md) need
+    /// `forward = true` too.
     ///
     /// Default: `false`
     forward: Option<bool>,
@@ -85,7 +86,8 @@ pub(crate) struct RuleTable {
     ///
     /// Default: any
     to_lan: Option<Spanned<usize>>,
-    /// TCP destination ports: `[22, "8000-8010"]`. A rule without `tcp`, `udp` and `protocols` matches all.
+    /// TCP destination ports: `[22, "8000-8010"]`. A rule without `tcp`, `udp` and `protocols`
+    /// matches all.
     tcp: List<Ports>,
     /// UDP destination ports.
     udp: List<Ports>,

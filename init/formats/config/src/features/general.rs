@@ -34,13 +34,13 @@ use crate::shared::value::{Choice, Hex256, Module, Name, Text};
 pub(crate) struct Table {
     /// The cluster's name, shown in every web page and log line.
     pub(crate) name: Text<Name>,
-    /// The key that signs heartbeats: 64 hexadecimal digits. Anyone who can read the cluster file can read
-    /// this key.
+    /// The key that signs heartbeats: 64 hexadecimal digits. Anyone who can read the cluster file
+    /// can read this key.
     ///
     /// Change: live
     pub(crate) key: Option<Text<Hex256>>,
-    /// Instead of `key`: a file made by `kodo keygen`. Its second line may hold another accepted key, for a
-    /// [key rotation](../operate/key-rotation.md).
+    /// Instead of `key`: a file made by `kodo keygen`. Its second line may hold another accepted
+    /// key, for a [key rotation](../operate/key-rotation.md).
     ///
     /// Change: live
     pub(crate) key_file: Option<Spanned<String>>,
@@ -58,8 +58,8 @@ pub(crate) struct Table {
     /// How [split brain](../deploy/split-brain.md) is prevented: `"ping"`, `"witness"`, `"quorum"`,
     /// `"fence"`, `"accept"`.
     pub(crate) split_brain: Option<Text<SplitBrain>>,
-    /// Up to 8 addresses that answer on the clients' LAN, such as its gateway. A group leaves a node that
-    /// does not reach them.
+    /// Up to 8 addresses that answer on the clients' LAN, such as its gateway. A group leaves a
+    /// node that does not reach them.
     pub(crate) ping: Option<Spanned<Vec<Text<IpAddr>>>>,
     /// [Time servers](../operate/daily.md#time), by address or name: `["192.168.0.1"]`.
     ///
@@ -71,8 +71,8 @@ pub(crate) struct Table {
     ///
     /// Default: `5582`
     pub(crate) udp_port: Option<Spanned<u16>>,
-    /// The most ARP and NDP frames about VIPs that a node sends in a second, from 10 to 100000. Lower it
-    /// below the limit of a switch's ARP inspection.
+    /// The most ARP and NDP frames about VIPs that a node sends in a second, from 10 to 100000.
+    /// Lower it below the limit of a switch's ARP inspection.
     ///
     /// Default: `6400`
     ///
@@ -84,8 +84,8 @@ pub(crate) struct Table {
     ///
     /// Change: live
     pub(crate) resizing: Option<Spanned<String>>,
-    /// With `"quorum"`, which half serves after an even split: `"none"`, or `"first"` for the half with the
-    /// first node.
+    /// With `"quorum"`, which half serves after an even split: `"none"`, or `"first"` for the half
+    /// with the first node.
     ///
     /// Default: `"none"`
     pub(crate) even_split: Option<Text<EvenSplit>>,
@@ -107,7 +107,8 @@ pub(crate) struct Table {
     /// Change: live
     pub(crate) quarantine_window: Option<Text<Duration>>,
     /// Nodes act as PXE servers, and lease these addresses to machines that boot:
-    /// `"192.168.0.200-192.168.0.220"`. [Requirements](../deploy/network-boot.md#from-another-node).
+    /// `"192.168.0.200-192.168.0.220"`.
+    /// [Requirements](../deploy/network-boot.md#from-another-node).
     ///
     /// Default: off
     pub(crate) boot_range: Option<Text<BootRange>>,
@@ -116,27 +117,30 @@ pub(crate) struct Table {
     ///
     /// Default: `false`
     pub(crate) enrolled: Option<Spanned<bool>>,
-    /// `"found"` includes non-free NIC firmware if the build host's apt sources enable `non-free-firmware`;
-    /// `"all"` always includes it. [Which NICs need it](../deploy/hardware.md#firmware).
+    /// `"found"` includes non-free NIC firmware if the build host's apt sources enable
+    /// `non-free-firmware`; `"all"` always includes it. [Which NICs need
+    /// it](../deploy/hardware.md#firmware).
     ///
     /// Default: `"found"`
     pub(crate) firmware: Option<Text<Firmware>>,
-    /// The [Debian release](../operate/packages.md#the-suite) of the image's packages, whatever the build
-    /// host runs: `"bookworm"` (12) or `"trixie"` (13).
+    /// The [Debian release](../operate/packages.md#the-suite) of the image's packages, whatever the
+    /// build host runs: `"bookworm"` (12) or `"trixie"` (13).
     ///
     /// Default: `"bookworm"`
     pub(crate) suite: Option<Text<Suite>>,
-    /// The [serial console](../deploy/hardware.md#serial-console) of all nodes: `"ttyS0"` to `"ttyS3"`,
-    /// optionally with a rate: `"ttyS1,57600"`. The default rate is 115200.
+    /// The [serial console](../deploy/hardware.md#serial-console) of all nodes: `"ttyS0"` to
+    /// `"ttyS3"`, optionally with a rate: `"ttyS1,57600"`. The default rate is 115200.
     ///
     /// Default: `"ttyS0"`
     pub(crate) console: Option<Text<Console>>,
-    /// [Further kernel modules](../deploy/hardware.md#not-in-the-list) for the image, such as `["arcmsr"]`.
+    /// [Further kernel modules](../deploy/hardware.md#not-in-the-list) for the image, such as
+    /// `["arcmsr"]`.
     pub(crate) modules: Option<Vec<Text<Module>>>,
     /// [Parameters of the kernel and its modules](../deploy/hardware.md#quirks), up to 1,024 bytes:
     /// `["ixgbe.allow_unsupported_sfp=1"]`.
     pub(crate) kernel_parameters: Option<Vec<Text<Parameter>>>,
-    /// [CPU microcode](../deploy/hardware.md#cpu-microcode) in the image: `"intel"`, `"amd"` or `"all"`.
+    /// [CPU microcode](../deploy/hardware.md#cpu-microcode) in the image: `"intel"`, `"amd"` or
+    /// `"all"`.
     ///
     /// Default: `"none"`
     pub(crate) microcode: Option<Text<Microcode>>,

@@ -66,12 +66,13 @@ pub(crate) struct Table {
     ///
     /// Change: restart
     pub(crate) clones: Option<Text<Clones>>,
-    /// The name of a group with `clones`. The clone's instance on the node that runs this group is promoted
-    /// to primary.
+    /// The name of a group with `clones`. The clone's instance on the node that runs this group is
+    /// promoted to primary.
     ///
     /// Change: restart
     pub(crate) promotes: Option<Text<Name>>,
-    /// How much higher another node's score must be for a failback. Not allowed with `failback = "manual"`.
+    /// How much higher another node's score must be for a failback. Not allowed with
+    /// `failback = "manual"`.
     ///
     /// Default: `0`
     pub(crate) stickiness: Option<Spanned<i32>>,
@@ -99,20 +100,21 @@ pub(crate) struct Table {
     ///
     /// Default: `true`
     pub(crate) start_failure_is_fatal: Option<Spanned<bool>>,
-    /// `false`: the group [keeps running](../configure/placement.md#a-gateway-with-a-proxy-or-a-service)
-    /// even if its proxies and hot standbys fail on every node.
+    /// `false`: the group [keeps
+    /// running](../configure/placement.md#a-gateway-with-a-proxy-or-a-service) even if its proxies
+    /// and hot standbys fail on every node.
     ///
     /// Default: `true`
     ///
     /// Change: restart
     pub(crate) requires_services: Option<Spanned<bool>>,
-    /// `true`: if the group is [banned](../configure/placement.md#bans) after failures and no node may run
-    /// it, the bans are lifted after a back-off. `false`: the bans stay.
+    /// `true`: if the group is [banned](../configure/placement.md#bans) after failures and no node
+    /// may run it, the bans are lifted after a back-off. `false`: the bans stay.
     ///
     /// Default: `true`
     pub(crate) retry_when_down: Option<Spanned<bool>>,
-    /// If a member cannot be stopped, the node resets itself (self-fencing, without a BMC); with `"block"`
-    /// the group stays blocked until `kodo cleanup`.
+    /// If a member cannot be stopped, the node resets itself (self-fencing, without a BMC); with
+    /// `"block"` the group stays blocked until `kodo cleanup`.
     ///
     /// Default: `"fence"`
     pub(crate) on_stop_failure: Option<Text<OnStopFailure>>,
@@ -150,7 +152,8 @@ pub(crate) struct Places {
     pub(crate) never: Vec<Spanned<usize>>,
 }
 
-/// What a kind of resource requires of its group: gets the group's table, its members, and its `on_stop_failure`.
+/// What a kind of resource requires of its group: gets the group's table, its members, and its
+/// `on_stop_failure`.
 pub(crate) type CheckMembers =
     fn(&mut Sink<'_>, &Entry<Table>, &[Spanned<Member>], OnStopFailure, &Resources);
 

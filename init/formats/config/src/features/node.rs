@@ -54,14 +54,15 @@ pub(crate) struct Table {
     ///
     /// Change: live
     pub(crate) capacity: Option<Spanned<u16>>,
-    /// The name of a partition that keeps operator settings and applied files [through a loss of all
-    /// power](../operate/configuration-changes.md#through-a-power-loss-of-all-nodes).
+    /// The name of a partition that keeps operator settings and applied files [through a loss of
+    /// all power](../operate/configuration-changes.md#through-a-power-loss-of-all-nodes).
     pub(crate) state_partition: Option<Text<PartitionName>>,
     /// The name of a partition on a shared disk that [carries
     /// heartbeats](../configure/shared-disks.md#heartbeats-over-a-disk).
     pub(crate) heartbeat_partition: Option<Text<PartitionName>>,
-    /// The machine's serial number, as `dmidecode -s system-serial-number` prints it. A node that boots
-    /// from [`kodo.img`](../deploy/booting.md) identifies itself by this number or by a `mac`.
+    /// The machine's serial number, as `dmidecode -s system-serial-number` prints it. A node that
+    /// boots from [`kodo.img`](../deploy/booting.md) identifies itself by this number or by a
+    /// `mac`.
     pub(crate) serial_number: Option<Text<SerialNumber>>,
 }
 

@@ -55,7 +55,8 @@ const FORGEABLE: [&str; 8] = [
 /// The most threads of HAProxy without thread groups.
 const THREADS: u32 = 64;
 
-/// A listener of the [reverse proxy](../configure/proxy.md). A group's first proxy needs a new image.
+/// A listener of the [reverse proxy](../configure/proxy.md). A group's first proxy needs a new
+/// image.
 ///
 /// Change: live
 #[derive(Debug, Deserialize, Documented)]
@@ -64,8 +65,8 @@ pub(crate) struct Table {
     ///
     /// Default: the `service`; otherwise required
     pub(crate) name: Text<Name>,
-    /// The [short form](../configure/proxy.md#https-for-one-service): the `[[service]]` that gets all
-    /// requests which no route takes. With TLS and without `port`, port 80 redirects to HTTPS.
+    /// The [short form](../configure/proxy.md#https-for-one-service): the `[[service]]` that gets
+    /// all requests which no route takes. With TLS and without `port`, port 80 redirects to HTTPS.
     ///
     /// Default: none
     ///
@@ -87,9 +88,9 @@ pub(crate) struct Table {
     ///
     /// Default: 80, or 443 with TLS
     port: Option<Spanned<u16>>,
-    /// PEM files with chain and key, or directories with `fullchain.pem` and `privkey.pem`. The client's
-    /// SNI selects the certificate; the first is the default. This key turns on TLS 1.2 and later, and
-    /// HTTP/2.
+    /// PEM files with chain and key, or directories with `fullchain.pem` and `privkey.pem`. The
+    /// client's SNI selects the certificate; the first is the default. This key turns on TLS 1.2
+    /// and later, and HTTP/2.
     ///
     /// Default: none
     certificates: Option<Vec<Spanned<String>>>,
@@ -97,7 +98,8 @@ pub(crate) struct Table {
     ///
     /// Default: all
     methods: Option<Vec<Spanned<String>>>,
-    /// A size such as `"10M"`; larger requests get 413. If set, a body without `Content-Length` gets 411.
+    /// A size such as `"10M"`; larger requests get 413. If set, a body without `Content-Length`
+    /// gets 411.
     ///
     /// Default: no limit
     max_body: Option<Text<Size>>,
@@ -105,19 +107,19 @@ pub(crate) struct Table {
     ///
     /// Default: no limit
     max_url: Option<u32>,
-    /// The limit of open client connections, up to 500,000; further clients wait. All proxies of a group
-    /// share one limit: the highest value that any of them sets.
+    /// The limit of open client connections, up to 500,000; further clients wait. All proxies of a
+    /// group share one limit: the highest value that any of them sets.
     ///
     /// Default: [by memory](sizing.md)
     max_connections: Option<Spanned<u32>>,
-    /// The number of HAProxy threads, up to 64. If set, the threads may run on any processor. The highest
-    /// value among a group's proxies applies. With Debian 12, more than about 16 threads do not speed up
-    /// TLS.
+    /// The number of HAProxy threads, up to 64. If set, the threads may run on any processor. The
+    /// highest value among a group's proxies applies. With Debian 12, more than about 16 threads do
+    /// not speed up TLS.
     ///
     /// Default: one for each processor of the NIC's NUMA node
     threads: Option<Spanned<u32>>,
-    /// `true`: sends [a line for each request](../operate/monitoring.md#request-logs) or TCP connection to
-    /// the syslog servers.
+    /// `true`: sends [a line for each request](../operate/monitoring.md#request-logs) or TCP
+    /// connection to the syslog servers.
     ///
     /// Default: `false`
     request_log: Option<bool>,
@@ -131,8 +133,8 @@ pub(crate) struct Table {
     set_headers: Option<Headers>,
     /// Response headers to set, in the same form as `set_headers`.
     set_response_headers: Option<Headers>,
-    /// Rewrites a server's `Location` header so that it points to this listener. Applies if the header
-    /// names a real server, or the requested host with `http://`.
+    /// Rewrites a server's `Location` header so that it points to this listener. Applies if the
+    /// header names a real server, or the requested host with `http://`.
     ///
     /// Default: `true`
     rewrite_location: Option<bool>,
@@ -140,8 +142,8 @@ pub(crate) struct Table {
     ///
     /// Default: `"http"`
     protocol: Option<Text<Mode>>,
-    /// Networks whose connections must begin with a PROXY protocol header, such as `["10.1.0.0/24"]`. Other
-    /// clients may not send this header.
+    /// Networks whose connections must begin with a PROXY protocol header, such as
+    /// `["10.1.0.0/24"]`. Other clients may not send this header.
     ///
     /// Default: none
     accept_proxy: Option<Vec<Text<Cidr>>>,

@@ -47,9 +47,9 @@ use crate::shared::secrets::Loader;
 use crate::shared::spelling;
 use crate::shared::value::{Choice, Name, Text};
 
-/// A [supervised program](../configure/services.md). The program comes from `recipe`, `whole_packages`,
-/// `debian`, `program` or `oci`: the service's *origin*. A service without an origin runs the built-in web
-/// server.
+/// A [supervised program](../configure/services.md). The program comes from `recipe`,
+/// `whole_packages`, `debian`, `program` or `oci`: the service's *origin*. A service without an
+/// origin runs the built-in web server.
 ///
 /// Change: deploy
 #[derive(Clone, Debug, Deserialize, Documented)]
@@ -58,27 +58,29 @@ pub(crate) struct Table {
     ///
     /// Change: image
     pub(crate) name: Text<Name>,
-    /// The networks that may reach the service's ports. Needs the [packet filter](../configure/filter.md).
+    /// The networks that may reach the service's ports. Needs the [packet
+    /// filter](../configure/filter.md).
     ///
     /// Default: anywhere
     ///
     /// Change: live
     pub(crate) from: spelling::Networks,
-    /// `"worker"`: a [program without a port](../configure/jobs.md#workers). `"builtin"`: the built-in web
-    /// server.
+    /// `"worker"`: a [program without a port](../configure/jobs.md#workers). `"builtin"`: the
+    /// built-in web server.
     ///
     /// Change: image
     kind: Option<Text<Kind>>,
     /// Its TCP port, for clients and for its health check. Each service needs a different port.
     ///
-    /// Default: `80`; for the recipes `php` and `python` as a proxy's `service`, the first free port from
-    /// `8080`
+    /// Default: `80`; for the recipes `php` and `python` as a proxy's `service`, the first free
+    /// port from `8080`
     pub(crate) port: Option<Spanned<u16>>,
     /// Further ports on which it listens.
     ///
     /// Change: live; deploy with `private`, or for the first port below 1024
     other_ports: Option<Vec<Spanned<u16>>>,
-    /// `true`: only services on the same node [reach its ports](security-model.md#ports), at 127.0.0.1.
+    /// `true`: only services on the same node [reach its ports](security-model.md#ports), at
+    /// 127.0.0.1.
     ///
     /// Default: `false`
     private: Option<Spanned<bool>>,
@@ -86,18 +88,19 @@ pub(crate) struct Table {
     ///
     /// Default: [by memory](sizing.md)
     open_files: Option<Spanned<u64>>,
-    /// A ready-made service: `"php"`, `"python"`, `"apache"`, `"apache-tls"`, `"nginx"`, `"nginx-tls"`,
-    /// `"haproxy"`, `"unbound"`, `"ocf-apache"`, `"ocf-dummy"`, `"ocf-stateful"`, `"postgresql"`,
-    /// `"postgresql-volume"`, `"mariadb-volume"`, `"lsb"`, `"resource-d"`; or the path of your own recipe.
+    /// A ready-made service: `"php"`, `"python"`, `"apache"`, `"apache-tls"`, `"nginx"`,
+    /// `"nginx-tls"`, `"haproxy"`, `"unbound"`, `"ocf-apache"`, `"ocf-dummy"`, `"ocf-stateful"`,
+    /// `"postgresql"`, `"postgresql-volume"`, `"mariadb-volume"`, `"lsb"`, `"resource-d"`; or the
+    /// path of your own recipe.
     pub(crate) recipe: Option<Spanned<String>>,
     /// Your directory with the service's [code, pages or
-    /// configuration](../configure/services.md#its-files), or a file or directory for each of several
-    /// paths: `{ "/app" = "src", "/etc/app.ini" = "app.ini" }`.
+    /// configuration](../configure/services.md#its-files), or a file or directory for each of
+    /// several paths: `{ "/app" = "src", "/etc/app.ini" = "app.ini" }`.
     ///
     /// Change: deploy; image for the built-in web server. The content is live
     files: Option<Spanned<files::Files>>,
-    /// A [file of variables](../configure/applications.md#secrets), such as `"app.env"`. `environment`
-    /// takes precedence.
+    /// A [file of variables](../configure/applications.md#secrets), such as `"app.env"`.
+    /// `environment` takes precedence.
     environment_file: Option<Spanned<String>>,
     /// `true`: new `files` [restart](../operate/deploys.md) the service.
     ///
@@ -108,30 +111,31 @@ pub(crate) struct Table {
     ///
     /// Default: `false`
     request_log: Option<Spanned<bool>>,
-    /// `true`: its instances [have two roles](../configure/placement.md#services-with-two-roles), promoted
-    /// and unpromoted.
+    /// `true`: its instances [have two roles](../configure/placement.md#services-with-two-roles),
+    /// promoted and unpromoted.
     ///
     /// Default: `false`
     ///
     /// Change: restart
     promotable: Option<Spanned<bool>>,
-    /// `"everywhere"`: a [hot standby](../configure/placement.md#hot-standby) that runs on all nodes, so a
-    /// failover starts nothing.
+    /// `"everywhere"`: a [hot standby](../configure/placement.md#hot-standby) that runs on all
+    /// nodes, so a failover starts nothing.
     ///
     /// Default: `"with-group"`
     ///
     /// Change: restart
     mode: Option<Text<Mode>>,
-    /// The start fails if the service is not ready by then. Time in which the node itself stalls does not
-    /// count.
+    /// The start fails if the service is not ready by then. Time in which the node itself stalls
+    /// does not count.
     ///
     /// Default: `"10s"`; agents `"20s"`; with `whole_packages` or `persistent` `"2min"`; beside a
     /// `[[volume]]`, databases and all programs without a built-in recipe `"3min"`
     ///
     /// Change: live
     start_timeout: Option<Text<Duration>>,
-    /// `true`: it [starts together with](../configure/applications.md#a-shorter-failover) the service before it in
-    /// `members`. Its health checks and its `start_timeout` begin when that service is ready.
+    /// `true`: it [starts together with](../configure/applications.md#a-shorter-failover) the
+    /// service before it in `members`. Its health checks and its `start_timeout` begin when that
+    /// service is ready.
     ///
     /// Default: `false`
     ///
@@ -139,8 +143,8 @@ pub(crate) struct Table {
     start_early: Option<Spanned<bool>>,
     /// The time from the stop signal until the service is killed.
     ///
-    /// Default: `"2s"`; with `whole_packages` or `persistent` `"10s"`; agents, and those with 3 minutes to
-    /// start, `"20s"`
+    /// Default: `"2s"`; with `whole_packages` or `persistent` `"10s"`; agents, and those with 3
+    /// minutes to start, `"20s"`
     ///
     /// Change: live
     stop_timeout: Option<Text<Duration>>,

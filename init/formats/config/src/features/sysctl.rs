@@ -1,4 +1,5 @@
-//! `[sysctl]`: the kernel's settings that a cluster file may change. None of them can affect a failover.
+//! `[sysctl]`: the kernel's settings that a cluster file may change. None of them can affect a
+//! failover.
 
 use core::ops::RangeInclusive;
 use std::collections::BTreeSet;

@@ -31,8 +31,8 @@ const LINKWAIT: Duration = Duration::from_secs(10);
 /// A peer that was powered on together with this node may take this much longer to boot.
 const INITDEAD_MIN: Duration = Duration::from_secs(10);
 
-/// Overrides single times of the [profile](../configure/cluster-file.md#timing-profiles). `kodo explain
-/// timing` prints all of them.
+/// Overrides single times of the [profile](../configure/cluster-file.md#timing-profiles).
+/// `kodo explain timing` prints all of them.
 ///
 /// Change: image
 #[derive(Debug, Default, Deserialize, Documented)]
@@ -41,19 +41,20 @@ pub(crate) struct Table {
     ///
     /// Default: by profile
     pub(crate) keepalive: Option<Text<Duration>>,
-    /// The time without heartbeats after which a warning is logged. By default half of `deadtime`; with
-    /// `"prompt"`, at least 1.5 times `keepalive`. If a node's pings go unanswered, its groups move after
-    /// `warntime` plus four times `deadtime`.
+    /// The time without heartbeats after which a warning is logged. By default half of `deadtime`;
+    /// with `"prompt"`, at least 1.5 times `keepalive`. If a node's pings go unanswered, its groups
+    /// move after `warntime` plus four times `deadtime`.
     ///
     /// Default: by profile
     pub(crate) warntime: Option<Text<Duration>>,
-    /// The time without heartbeats after which a node is declared dead. It must exceed twice `keepalive`.
+    /// The time without heartbeats after which a node is declared dead. It must exceed twice
+    /// `keepalive`.
     ///
     /// Default: by profile
     pub(crate) deadtime: Option<Text<Duration>>,
-    /// How long a node that has booted and has carrier waits for the other nodes before it decides without
-    /// them. The default is at least twice `deadtime`. With `split_brain = "accept"` or `"fence"` the
-    /// default is 32s, because a switch port may block for 30s.
+    /// How long a node that has booted and has carrier waits for the other nodes before it decides
+    /// without them. The default is at least twice `deadtime`. With `split_brain = "accept"` or
+    /// `"fence"` the default is 32s, because a switch port may block for 30s.
     ///
     /// Default: `"10s"`
     pub(crate) initdead: Option<Text<Duration>>,
@@ -61,8 +62,8 @@ pub(crate) struct Table {
     ///
     /// Default: `"10s"`
     pub(crate) linkwait: Option<Text<Duration>>,
-    /// A node releases its groups when its heartbeats go unacknowledged for this long. The default is the
-    /// longest lease that `deadtime` and `release` allow.
+    /// A node releases its groups when its heartbeats go unacknowledged for this long. The default
+    /// is the longest lease that `deadtime` and `release` allow.
     ///
     /// Default: by profile
     pub(crate) lease: Option<Text<Duration>>,
@@ -101,7 +102,8 @@ impl Profile {
             Self::Fast => (40, 200, 50),
             // The gate in the kernel closes by itself, so nothing else has to be done in time.
             Self::Prompt => (100, 215, 5),
-            // A lease of four heartbeats: one for the acknowledgement, two until pings count, one for a ping.
+            // A lease of four heartbeats: one for the acknowledgement, two until pings count, one
+            // for a ping.
             Self::Instant => (10, 45, 2),
             Self::Steady => (100, 600, 50),
             Self::Patient => (200, 1_500, 100),

@@ -74,8 +74,8 @@ const COMMUNITIES: usize = 16;
 /// So many addresses need no more time than one.
 const FEW: usize = 8;
 
-/// A virtual IP (VIP, floating address). The node that runs its group answers for it. Each VIP is on one
-/// LAN.
+/// A virtual IP (VIP, floating address). The node that runs its group answers for it. Each VIP is
+/// on one LAN.
 ///
 /// Change: live
 #[derive(Debug, Deserialize, Documented)]
@@ -84,32 +84,33 @@ pub(crate) struct Table {
     ///
     /// Change: restart
     pub(crate) name: Text<Name>,
-    /// An address that no machine uses: `"192.168.0.33/24"`. Or a list of up to 256 addresses, with ranges:
-    /// `["192.168.0.33/24", "192.168.0.96-192.168.0.159/24"]`.
+    /// An address that no machine uses: `"192.168.0.33/24"`. Or a list of up to 256 addresses, with
+    /// ranges: `["192.168.0.33/24", "192.168.0.96-192.168.0.159/24"]`.
     ///
     /// Change: live; restart if it moves to another VIP
     address: Spanned<OneOrList<Parsed<AddressRange>, AddressRange>>,
-    /// The number of the VIP's LAN, from 1. Needed if the addresses are outside the nodes' networks.
+    /// The number of the VIP's LAN, from 1. Needed if the addresses are outside the nodes'
+    /// networks.
     ///
     /// Default: the LAN whose network contains the addresses
     ///
     /// Change: restart
     lan: Option<Spanned<u8>>,
-    /// `true`: the VIP is announced [by BGP](../configure/bgp.md). Its addresses must be /32 or /128, and
-    /// outside the LANs' networks; `lan` is 1 by default.
+    /// `true`: the VIP is announced [by BGP](../configure/bgp.md). Its addresses must be /32 or
+    /// /128, and outside the LANs' networks; `lan` is 1 by default.
     ///
     /// Default: `false`
     ///
     /// Change: restart
     #[serde(default)]
     routed: bool,
-    /// For a routed VIP, up to 16: `"65000:100"`, large ones such as `"4200000000:1:2"`, `"no-export"`,
-    /// `"no-advertise"` or `"blackhole"`.
+    /// For a routed VIP, up to 16: `"65000:100"`, large ones such as `"4200000000:1:2"`,
+    /// `"no-export"`, `"no-advertise"` or `"blackhole"`.
     ///
     /// Default: none
     communities: Option<Vec<Text<Community>>>,
-    /// The addresses of the BGP peers to which a routed VIP is announced. Each node that may run the VIP
-    /// needs at least one of these peers.
+    /// The addresses of the BGP peers to which a routed VIP is announced. Each node that may run
+    /// the VIP needs at least one of these peers.
     ///
     /// Default: all
     peers: Option<Spanned<Vec<Text<core::net::IpAddr>>>>,
@@ -321,7 +322,8 @@ impl Cluster {
 
     /// The time within which the net helper binds or removes a VIP, behind all the others.
     pub(crate) fn bind_timeout(&self) -> Duration {
-        /// Time for which a driver may hold the kernel's network lock, as it does while it resets its NIC.
+        /// Time for which a driver may hold the kernel's network lock, as it does while it resets
+        /// its NIC.
         const NETWORK_LOCK: Duration = Duration::from_secs(15);
         let time = |cidr: &Cidr| if cidr.address.is_ipv4() { BIND_IPV4 } else { BIND_IPV6 };
         self.act_timeout().max(NETWORK_LOCK)

@@ -58,16 +58,16 @@ const PROGRAMS: [&str; 9] =
 /// The default `start_timeout`, which includes a check of the file system, and its bounds.
 const START: Duration = Duration::from_secs(60);
 const STARTS: RangeInclusive<Duration> = Duration::from_secs(20)..=Duration::from_secs(3600);
-/// The default `stop_timeout`: everything that was written must reach both disks. After a minute the
-/// kernel takes the unmount for a hung task.
+/// The default `stop_timeout`: everything that was written must reach both disks. After a minute
+/// the kernel takes the unmount for a hung task.
 const STOP: Duration = Duration::from_secs(20);
 const STOPS: RangeInclusive<Duration> = Duration::from_secs(15)..=Duration::from_secs(60);
 /// DRBD allows a `disk_timeout` of up to ten minutes.
 const DISKS: RangeInclusive<Duration> = Duration::from_secs(10)..=Duration::from_secs(600);
 
-/// A partition that is [mirrored between two nodes](../configure/volumes.md). A group may have one volume,
-/// which must come before the services in `members`. Unless the volume is `shared`, exactly two nodes may
-/// run that group. `split_brain` must be `"witness"`, `"quorum"` or `"fence"`.
+/// A partition that is [mirrored between two nodes](../configure/volumes.md). A group may have one
+/// volume, which must come before the services in `members`. Unless the volume is `shared`, exactly
+/// two nodes may run that group. `split_brain` must be `"witness"`, `"quorum"` or `"fence"`.
 ///
 /// Change: image
 #[derive(Debug, Deserialize, Documented)]
@@ -76,8 +76,9 @@ pub(crate) struct Table {
     name: Text<Name>,
     /// The name of its partition in the disk's GPT; the same on both nodes.
     partition: Text<PartitionName>,
-    /// A node that lacks the partition [makes it on its boot disk](../configure/volumes.md#the-partition),
-    /// once: with a size such as `"100G"`, or with `"all"` of the free space.
+    /// A node that lacks the partition [makes it on its boot
+    /// disk](../configure/volumes.md#the-partition), once: with a size such as `"100G"`, or with
+    /// `"all"` of the free space.
     ///
     /// Default: none; `kodo disk use` makes the partition
     boot_disk: Option<Text<BootDisk>>,
@@ -94,8 +95,8 @@ pub(crate) struct Table {
     ///
     /// Default: `30`
     compare: Option<Text<Compare>>,
-    /// `false`: it is never [mirrored over the LAN](security-model.md#unprotected-traffic), not even while
-    /// the crossover is down.
+    /// `false`: it is never [mirrored over the LAN](security-model.md#unprotected-traffic), not
+    /// even while the crossover is down.
     ///
     /// Default: `true`
     lan_fallback: Option<bool>,
@@ -108,13 +109,14 @@ pub(crate) struct Table {
     ///
     /// Default: `"60s"`
     start_timeout: Option<Text<Duration>>,
-    /// Time for the unmount, from `"15s"` to `"60s"`; if the unmount takes longer, the node resets itself.
+    /// Time for the unmount, from `"15s"` to `"60s"`; if the unmount takes longer, the node resets
+    /// itself.
     ///
     /// Default: `"20s"`
     stop_timeout: Option<Text<Duration>>,
-    /// How long a replica's disk may stall before it counts as failed, from `"10s"` to `"10m"`. Writes
-    /// wait meanwhile. The default outlasts a SAN's path failover; with local disks, a shorter time
-    /// gives an earlier failover.
+    /// How long a replica's disk may stall before it counts as failed, from `"10s"` to `"10m"`.
+    /// Writes wait meanwhile. The default outlasts a SAN's path failover; with local disks, a
+    /// shorter time gives an earlier failover.
     ///
     /// Default: `"3m"`
     disk_timeout: Option<Text<Duration>>,

@@ -1,6 +1,8 @@
-//! Compares the settings of two files. Each setting is a row: its key, the cost of a change, and its value.
+//! Compares the settings of two files. Each setting is a row: its key, the cost of a change, and
+//! its value.
 //!
-//! Each list of rows names every field of its struct, so that none is forgotten. No secret is shown.
+//! Each list of rows names every field of its struct, so that none is forgotten. No secret is
+//! shown.
 
 use core::fmt;
 use core::time::Duration;

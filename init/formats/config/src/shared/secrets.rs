@@ -3,10 +3,10 @@
 //!
 //! A key file holds one or two keys, each a line of 64 hex digits. The first one signs, and both
 //! are accepted, so that a key is replaced without a missed heartbeat. The witness's key file holds
-//! one: the witness itself accepts two, so nodes need not. After a rotation it also has a line `id HEX`.
-//! Each line of a tokens file is `name
-//! sha256hex`, and optionally a role. Both may have blank lines and `#` comments. No secret is ever shown: errors give the
-//! number of a line, not its text.
+//! one: the witness itself accepts two, so nodes need not. After a rotation it also has a line
+//! `id HEX`. Each line of a tokens file is `name sha256hex`, and optionally a role. Both may have
+//! blank lines and `#` comments. No secret is ever shown: errors give the number of a line, not its
+//! text.
 
 use std::path::Path;
 
@@ -39,8 +39,8 @@ pub fn beside(cluster_file: &Path) -> impl Fn(FileKind, &str) -> Result<String, 
     }
 }
 
-/// With a zone's name after it, this stands for a file with that zone's rule. Nodes have no zone files, so
-/// they get it as they get a recipe.
+/// With a zone's name after it, this stands for a file with that zone's rule. Nodes have no zone
+/// files, so they get it as they get a recipe.
 pub(crate) const TIME_ZONE: &str = "time zone:";
 
 /// The last line of a zone file (RFC 9636, section 3.3).
@@ -52,7 +52,8 @@ fn zone_rule(name: &str) -> Result<String, String> {
     Ok(String::from_utf8_lossy(rule).into_owned())
 }
 
-/// A loader's answer for a [`FileKind::Sealed`] that it does not read on purpose. That is not an error.
+/// A loader's answer for a [`FileKind::Sealed`] that it does not read on purpose. That is not an
+/// error.
 pub(crate) const LEFT_OUT: &str = "it was left out";
 
 /// Placeholder content that a loader can return instead of reading the secret file at `path`.

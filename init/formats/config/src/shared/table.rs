@@ -240,7 +240,8 @@ struct Nothing {}
 /// The lines of a doc comment.
 pub(crate) type DocComment = &'static [&'static str];
 
-/// The doc comments of a table's struct. They are written for users: see `tools::keys::Description`.
+/// The doc comments of a table's struct. They are written for users: see
+/// `tools::keys::Description`.
 #[cfg_attr(not(feature = "report"), allow(dead_code, reason = "a node prints no reference"))]
 pub(crate) trait Documented {
     const TABLE: DocComment;

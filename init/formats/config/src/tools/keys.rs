@@ -1,4 +1,5 @@
-//! Lists the keys of the cluster file with their types and descriptions, for `kodo schema` and the manual.
+//! Lists the keys of the cluster file with their types and descriptions, for `kodo schema` and the
+//! manual.
 //!
 //! The parser itself is asked: each key is given a value of each TOML type.
 

@@ -56,8 +56,8 @@ pub fn plain(text: &str) -> String {
     text
 }
 
-/// The text with one more operator's token, for the lab's own use. `load` reads a tokens file. A text
-/// with a mistake stays as it is, for the parser to report.
+/// The text with one more operator's token, for the lab's own use. `load` reads a tokens file. A
+/// text with a mistake stays as it is, for the parser to report.
 #[must_use]
 pub fn with_token(text: &str, token: &str, load: Loader<'_>) -> String {
     let fields = |name: &str, hash: &[u8], role: TokenRole| {

@@ -1,7 +1,7 @@
 //! Draws messages with the lines of the file, for people at a terminal.
 //!
-//! Also reads a cluster file from disk, with the secrets beside it. Keys, hashes and passwords in the
-//! drawn lines are replaced by `x`, because terminals are logged.
+//! Also reads a cluster file from disk, with the secrets beside it. Keys, hashes and passwords in
+//! the drawn lines are replaced by `x`, because terminals are logged.
 
 use std::path::Path;
 

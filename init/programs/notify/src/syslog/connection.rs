@@ -91,7 +91,8 @@ impl Connection {
 
 impl Record<'_> {
     fn format(&self, facility: u8, node: &str, synchronized: Option<bool>) -> String {
-        // Without a timestamp the server uses the time of arrival, which is better than a wrong one.
+        // Without a timestamp the server uses the time of arrival, which is better than a wrong
+        // one.
         let time = match synchronized {
             Some(false) => "-".to_owned(),
             _ => text::timestamp(self.time_ms),

@@ -1,5 +1,5 @@
-//! Sends the services' request logs to a syslog server, on a connection of their own: events never wait
-//! behind them.
+//! Sends the services' request logs to a syslog server, on a connection of their own: events never
+//! wait behind them.
 
 use std::io;
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};

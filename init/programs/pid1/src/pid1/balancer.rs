@@ -1,7 +1,7 @@
 //! PID 1's side of the balancer helper and the checker process.
 //!
-//! Owns the wait of a node that boots: it joins the cluster when it has the connection table and the
-//! servers' states, or when these make no progress.
+//! Owns the wait of a node that boots: it joins the cluster when it has the connection table and
+//! the servers' states, or when these make no progress.
 
 use std::time::Duration;
 

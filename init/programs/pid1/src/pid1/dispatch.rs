@@ -1,5 +1,5 @@
-//! What PID 1 does for single processes, beyond their table. Any other process gets the settings that
-//! its row names, and may send lines for the log.
+//! What PID 1 does for single processes, beyond their table. Any other process gets the settings
+//! that its row names, and may send lines for the log.
 
 use std::path::Path;
 

@@ -1,7 +1,7 @@
 //! The lasting faults of this node that its engine knows nothing of.
 //!
-//! Whoever finds a fault raises and clears it. PID 1 keeps the list, because it outlives every other
-//! process, and publishes it for the status.
+//! Whoever finds a fault raises and clears it. PID 1 keeps the list, because it outlives every
+//! other process, and publishes it for the status.
 
 use kodo_api::{Fault, Reason};
 use kodo_processes::Process;
@@ -68,7 +68,8 @@ fn has_subject(duties: &Duties, reason: Reason, subject: &str) -> bool {
 }
 
 impl Pid1 {
-    /// Ends the faults whose subjects were in the `old` cluster file, and are not in the active one.
+    /// Ends the faults whose subjects were in the `old` cluster file, and are not in the active
+    /// one.
     pub(super) fn forget_removed(&mut self, old: &Duties) {
         for Fault { reason, subject, .. } in self.faults.all.clone() {
             if !has_subject(&self.plan.duties, reason, &subject) {
@@ -82,7 +83,8 @@ impl Pid1 {
         }
     }
 
-    /// Raises a fault with this cause, or with `None` clears it. Logs only its beginning and its end.
+    /// Raises a fault with this cause, or with `None` clears it. Logs only its beginning and its
+    /// end.
     pub(super) fn set_fault(&mut self, reason: Reason, subject: &str, cause: Option<&str>) {
         let fault = Fault::new(reason, subject, cause.unwrap_or_default());
         if cause.is_some() && has_subject(&self.plan.duties, reason, subject) {
@@ -94,7 +96,8 @@ impl Pid1 {
         }
     }
 
-    /// Sends a changed list to the admin process. If its channel is full, the next turn tries again.
+    /// Sends a changed list to the admin process. If its channel is full, the next turn tries
+    /// again.
     pub(super) fn publish_faults(&mut self) {
         if self.faults.is_unpublished && self.processes.runs(Process::Admin) {
             let message = FromNode::Faults(self.faults.all.clone());

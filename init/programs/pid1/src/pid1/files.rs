@@ -2,8 +2,8 @@
 //!
 //! Starts the helper when it is first needed, and relays to it. Owns the order of files and
 //! processes: while the files of an update are being loaded, a node that boots does not join the
-//! cluster, and no service with files or a new version starts. That wait ends if loading makes no progress. It also
-//! drives each service's [`Reloader`].
+//! cluster, and no service with files or a new version starts. That wait ends if loading makes no
+//! progress. It also drives each service's [`Reloader`].
 
 mod reloader;
 

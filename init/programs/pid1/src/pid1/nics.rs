@@ -131,8 +131,8 @@ impl Pid1 {
         }
     }
 
-    /// Logs the members that bonds have lost or got back. An 802.3ad member with carrier is lost too
-    /// if the bond does not use it: its partner is silent, or is another switch.
+    /// Logs the members that bonds have lost or got back. An 802.3ad member with carrier is lost
+    /// too if the bond does not use it: its partner is silent, or is another switch.
     pub(super) fn watch_bonds(&mut self, now: Duration) {
         for at in 0..self.ports.nics.wanted.len() {
             let nic = &self.ports.nics.wanted[at];

@@ -56,11 +56,13 @@ pub(super) enum Phase {
         until: Duration,
         is_sent: bool,
     },
-    /// The answer is overdue. If it was only waiting for a processor, it is examined again at this time.
+    /// The answer is overdue. If it was only waiting for a processor, it is examined again at this
+    /// time.
     Late(Option<Duration>),
     /// It is killed at this time, unless it has exited. `None` after that.
     Ending(Option<Duration>),
-    /// It was killed to start with new settings. With a closed channel it would log that PID 1 is gone.
+    /// It was killed to start with new settings. With a closed channel it would log that PID 1 is
+    /// gone.
     Renewed {
         _channel: Option<Channel>,
     },

@@ -1,5 +1,5 @@
-//! Keeps the svc helper informed: the services' settings, where commands and jobs may run, and why a
-//! service does not start.
+//! Keeps the svc helper informed: the services' settings, where commands and jobs may run, and why
+//! a service does not start.
 
 use std::collections::BTreeMap;
 

@@ -1,4 +1,5 @@
-//! PID 1's side of the storage helper. No failover depends on it, and its list of disks is not read here.
+//! PID 1's side of the storage helper. No failover depends on it, and its list of disks is not read
+//! here.
 
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::time::Duration;
@@ -74,7 +75,8 @@ impl Pid1 {
         }
     }
 
-    /// Keeps the kernel from taking tasks that wait for a volume or a disk for hung ones. Called regularly.
+    /// Keeps the kernel from taking tasks that wait for a volume or a disk for hung ones. Called
+    /// regularly.
     pub(super) fn spare_waiting_tasks(&mut self, status: &Status) {
         let disks = &mut self.disks;
         let is_blocked =

@@ -1,7 +1,7 @@
 //! Starts, pings, kills and restarts processes as their table declares.
 //!
-//! The svc helper carries out starts and kills. An unprivileged process parses outside input and may
-//! be compromised, so the rate of its messages is limited.
+//! The svc helper carries out starts and kills. An unprivileged process parses outside input and
+//! may be compromised, so the rate of its messages is limited.
 
 use std::os::fd::OwnedFd;
 use std::time::Duration;
@@ -96,7 +96,8 @@ impl Pid1 {
         }
     }
 
-    /// Pings the processes that have been silent, so that a hang is found before a failover needs them.
+    /// Pings the processes that have been silent, so that a hang is found before a failover needs
+    /// them.
     pub(super) fn ping(&mut self, now: Duration) {
         for process in Process::ALL {
             let state = self.processes.state(process);

@@ -85,7 +85,8 @@ struct Bench {
     net: Channel,
     svc: Channel,
     dev: Channel,
-    /// Those that no test has taken. They stay open, because the loop kills a child that closes one.
+    /// Those that no test has taken. They stay open, because the loop kills a child that closes
+    /// one.
     children: [Option<Channel>; Process::ALL.len()],
 }
 

@@ -52,7 +52,8 @@ impl Feedings {
         }
     }
 
-    /// Whether the driver keeps refusing, or has been silent for so long that an armed watchdog would have fired.
+    /// Whether the driver keeps refusing, or has been silent for so long that an armed watchdog
+    /// would have fired.
     fn have_failed(&self, now: Duration, timeout: Duration) -> bool {
         self.unconfirmed_since.is_some_and(|since| {
             self.failed_at >= Some(since + TOLERATED) || now >= since + timeout

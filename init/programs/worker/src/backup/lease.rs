@@ -1,7 +1,7 @@
 //! The backup program's requests to the volume helper, which serves one run at a time.
 //!
-//! The helper's directory is [`MOUNT`] here. A run sends one end of a channel to the socket in it, and
-//! has the lease until it closes the other end. The volume's files appear beside the socket.
+//! The helper's directory is [`MOUNT`] here. A run sends one end of a channel to the socket in it,
+//! and has the lease until it closes the other end. The volume's files appear beside the socket.
 
 use std::os::fd::AsFd as _;
 use std::os::unix::net::UnixDatagram;

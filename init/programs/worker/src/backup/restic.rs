@@ -60,8 +60,8 @@ impl Call {
         Call { arguments: arguments.iter().map(ToString::to_string).collect(), ..Call::default() }
     }
 
-    /// Runs it to its end, unless the lease is lost. `read` gets each line of its output, and returns
-    /// whether that shows progress.
+    /// Runs it to its end, unless the lease is lost. `read` gets each line of its output, and
+    /// returns whether that shows progress.
     pub(super) fn run(
         &self,
         mut lease: Option<&mut Lease>,

@@ -15,11 +15,12 @@ use super::{PATIENCE, QUIET, Shared, Timers};
 
 const CONNECT: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(300);
-/// Two bits of a mark tell one copy of the table from the one before it, and from the entries that this
-/// node made itself. What lacks the bit of a complete copy has ended unnoticed.
+/// Two bits of a mark tell one copy of the table from the one before it, and from the entries that
+/// this node made itself. What lacks the bit of a complete copy has ended unnoticed.
 const COPIES: u32 = 0b1100;
 pub(super) const FIRST_COPY: u32 = 0b0100;
-/// The kernel's timeouts in seconds for established TCP: while data is unacknowledged, and otherwise.
+/// The kernel's timeouts in seconds for established TCP: while data is unacknowledged, and
+/// otherwise.
 const BUSY: u32 = 300;
 const IDLE: u32 = 5 * 86_400;
 /// Longer than the pause between two checks of the largest table.

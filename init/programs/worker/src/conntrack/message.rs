@@ -66,7 +66,8 @@ pub(super) enum Message {
 mod tests {
     use super::*;
 
-    /// The follower `b`, and one established connection from 10.1.0.2:3 to 10.2.0.4:5, as 0.3.0 sends them.
+    /// The follower `b`, and one established connection from 10.1.0.2:3 to 10.2.0.4:5, as 0.3.0
+    /// sends them.
     const HELLO: &[u8] = &[1, b'b'];
     const CHANGES: &[u8] = &[
         2, 1, 0, 10, 1, 0, 2, 3, 0, 10, 2, 0, 4, 5, 6, 1, 0, 10, 2, 0, 4, 5, 0, 10, 1, 0, 2, 3, 6,

@@ -1,5 +1,5 @@
-//! Two gateways between a client and a server, each in a network namespace of this kernel. The gateways
-//! have the generated rules, and timeouts of seconds instead of minutes.
+//! Two gateways between a client and a server, each in a network namespace of this kernel. The
+//! gateways have the generated rules, and timeouts of seconds instead of minutes.
 
 use std::io::{Read as _, Write as _};
 use std::net::{SocketAddr, TcpListener, TcpStream, UdpSocket};

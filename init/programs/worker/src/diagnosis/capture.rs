@@ -1,4 +1,5 @@
-//! The capture process: writes packets as pcapng (draft-ietf-opsawg-pcapng), without looking into them.
+//! The capture process: writes packets as pcapng (draft-ietf-opsawg-pcapng), without looking into
+//! them.
 
 use std::io::Write;
 use std::os::fd::OwnedFd;

@@ -1,4 +1,5 @@
-//! The connections process: lists sockets, balanced connections and flows one by one, and deletes flows.
+//! The connections process: lists sockets, balanced connections and flows one by one, and deletes
+//! flows.
 
 use std::collections::BTreeSet;
 use std::fs::File;
@@ -163,8 +164,9 @@ impl List<'_> {
     /// lists.
     fn write_flows(&mut self) -> Result<()> {
         let mut deletions = Table::open(PATIENCE)?;
-        // Spacers are dummy entries that let the kernel pause while it lists a large table, so that no
-        // heartbeat is delayed. A node without a standby has none yet. Adding fails only while the table is full.
+        // Spacers are dummy entries that let the kernel pause while it lists a large table, so that
+        // no heartbeat is delayed. A node without a standby has none yet. Adding fails only while
+        // the table is full.
         let _ = crate::conntrack::add_spacers();
         Table::open(PATIENCE)?.list(|found| {
             let is_selected =

@@ -1,7 +1,7 @@
 //! The node's end of `kodo run`: opens the sealed requests, and seals the command's output.
 //!
-//! The svc helper starts the command, and passes its pipes here. The task that opens a session lasts
-//! as long as the command. Each later request is a short task of its own.
+//! The svc helper starts the command, and passes its pipes here. The task that opens a session
+//! lasts as long as the command. Each later request is a short task of its own.
 
 use std::collections::BTreeMap;
 use std::fs::File;

@@ -12,7 +12,8 @@ use kodo_sys::seqpacket::pair;
 use super::*;
 use crate::namespaces::{self, Namespace};
 
-/// Starts a process in a namespace. Returns PID 1's end of its channel, with a stream that waits there.
+/// Starts a process in a namespace. Returns PID 1's end of its channel, with a stream that waits
+/// there.
 fn start(
     node: &Namespace,
     run: impl FnOnce(Link) -> Result<()> + Send + 'static,

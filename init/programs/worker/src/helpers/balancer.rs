@@ -2,7 +2,8 @@
 //! health, and gives other nodes the whole connection table.
 //!
 //! Every node has all rules, whether it holds a VIP or not. The checker process, which is
-//! unprivileged, talks to the servers. A restarted helper adopts the kernel's rules and connections.
+//! unprivileged, talks to the servers. A restarted helper adopts the kernel's rules and
+//! connections.
 
 mod flush;
 mod kernel;
@@ -304,8 +305,8 @@ impl Helper {
         if self.flush.push(now) { Relay::flush() } else { Ok(()) }
     }
 
-    /// Lets the kernel adopt unknown connections only for a while after a takeover. A standby has no
-    /// traffic, and must be ready for its first packet.
+    /// Lets the kernel adopt unknown connections only for a while after a takeover. A standby has
+    /// no traffic, and must be ready for its first packet.
     fn limit_adoption(&mut self, now: Duration) -> Result<()> {
         let time = match self.relay {
             None => self.setup.timeouts.tcp_timeout,
@@ -341,7 +342,8 @@ impl Helper {
                     // The running checker's results are in the order of the old checks.
                     self.set_checker(None)?;
                 }
-                // A server whose check has changed keeps its state until the new check has a result.
+                // A server whose check has changed keeps its state until the new check has a
+                // result.
                 let old: Vec<_> = self
                     .entries()
                     .filter_map(|(key, entry)| Some((key, *self.health.get(&entry)?)))

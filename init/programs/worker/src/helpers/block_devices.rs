@@ -20,7 +20,8 @@ use super::{children, replace};
 /// Bytes of uevents that are buffered while a disk is slow.
 const UEVENT_BUFFER: usize = 1 << 20;
 const CLASS: &str = "/sys/class/block";
-/// A file for each partition that was added, renamed or hidden since the boot, with its present name.
+/// A file for each partition that was added, renamed or hidden since the boot, with its present
+/// name.
 const NAMES: &str = "/run/partition-names";
 
 const KEY_PID1: u64 = 0;

@@ -139,7 +139,8 @@ impl Helper {
                     .replace(translations.clone())
                     .filter(|old| *old != translations)
                 {
-                    // A large table takes seconds. After a failure, the flows last until they pause.
+                    // A large table takes seconds. After a failure, the flows last until they
+                    // pause.
                     let _ = std::thread::Builder::new()
                         .spawn(move || stale::remove(&old, &translations));
                 }

@@ -33,7 +33,8 @@ use kodo_processes::net::{FromNet, Lease, Part, PortSetup, ToNet, WireSetup};
 /// earlier.
 const PATIENCE: Duration = Duration::from_secs(30);
 
-/// Interval at which the NICs are steered again. A driver's reset need not show as a change of carrier.
+/// Interval at which the NICs are steered again. A driver's reset need not show as a change of
+/// carrier.
 const STEER: Duration = Duration::from_secs(10);
 
 /// The index of the loopback in every network namespace.
@@ -128,7 +129,8 @@ impl Helper {
                 }
             }
             ToNet::Detour(address, through) => {
-                // Without the route the replicas of a volume stay apart, which is an alert of its own.
+                // Without the route the replicas of a volume stay apart, which is an alert of its
+                // own.
                 let _ = ip::detour(route, address, through);
             }
             ToNet::Carrier(index) => {

@@ -1,8 +1,8 @@
-//! The proxy helper: gives each HAProxy what is not in the cluster file, the operators' drains and the
-//! certificates from ACME.
+//! The proxy helper: gives each HAProxy what is not in the cluster file, the operators' drains and
+//! the certificates from ACME.
 //!
-//! Both are files, so they outlast reloads and restarts. A certificate takes effect by a reload, and a
-//! drain by a command.
+//! Both are files, so they outlast reloads and restarts. A certificate takes effect by a reload,
+//! and a drain by a command.
 
 mod local;
 mod servers;

@@ -1,7 +1,7 @@
 //! The storage helper: lists this node's disks, and changes them on an operator's command.
 //!
-//! [`survey`] keeps the list. [`plan`] decides what a command may destroy, and [`commands`] starts it:
-//! [`erase`], [`assign`] or [`install`]. Without a command, only the boot disk is ever written:
+//! [`survey`] keeps the list. [`plan`] decides what a command may destroy, and [`commands`] starts
+//! it: [`erase`], [`assign`] or [`install`]. Without a command, only the boot disk is ever written:
 //! [`boot_disk`]. Any disk may hang, so each request has a thread of its own.
 
 mod assign;

@@ -303,7 +303,8 @@ impl Helper {
         }
     }
 
-    /// Applies the port restrictions, and raises or clears their fault. Returns whether they are in force.
+    /// Applies the port restrictions, and raises or clears their fault. Returns whether they are in
+    /// force.
     fn restrict_ports(&mut self) -> Result<bool> {
         let failure = self.ports.enforce(&self.tree.services(), &self.services).err();
         let cause = failure.as_ref().map(|error| format!("{error}; no service starts without it"));
@@ -312,7 +313,8 @@ impl Helper {
         Ok(failure.is_none())
     }
 
-    /// Whether a process of a service may start. Tries the port restrictions again if they have failed.
+    /// Whether a process of a service may start. Tries the port restrictions again if they have
+    /// failed.
     fn are_ports_restricted(&mut self) -> Result<bool> {
         Ok(self.ports.is_current || self.restrict_ports()?)
     }

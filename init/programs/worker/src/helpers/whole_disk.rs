@@ -1,7 +1,7 @@
 //! The partition table of a disk, and the kernel's copy of it.
 //!
-//! The kernel rereads a table only while no partition is in use. So partitions are added and deleted
-//! one by one, and get their names from [`block_devices::set_name`].
+//! The kernel rereads a table only while no partition is in use. So partitions are added and
+//! deleted one by one, and get their names from [`block_devices::set_name`].
 
 use std::fs;
 use std::io::{Error, ErrorKind, Result};

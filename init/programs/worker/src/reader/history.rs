@@ -1,7 +1,8 @@
 //! Keeps the history of deploys, by which a version outlasts a change of the image.
 //!
-//! An image has no date. But one that ran when a version was deployed is older than that version, and so is
-//! any image with the same root or the same files for the service. Any other image counts as newer.
+//! An image has no date. But one that ran when a version was deployed is older than that version,
+//! and so is any image with the same root or the same files for the service. Any other image counts
+//! as newer.
 
 use std::collections::BTreeMap;
 
@@ -126,7 +127,8 @@ impl Deploys {
         Deploys::after(known, update)
     }
 
-    /// Corrects the history of a kept update for the services whose deployed root the image replaces.
+    /// Corrects the history of a kept update for the services whose deployed root the image
+    /// replaces.
     pub(super) fn adopted(known: &Known, update: &mut AnyUpdate, versions: &Versions) -> Deploys {
         if let AnyUpdate::Listed(manifest) = update {
             for (service, record) in &mut manifest.history.services {
@@ -158,8 +160,8 @@ impl Deploys {
     }
 }
 
-/// Makes an update of this node's present configuration, with the versions of a `foreign` one that are
-/// newer. Also returns whether there are any. `None` if it has no history.
+/// Makes an update of this node's present configuration, with the versions of a `foreign` one that
+/// are newer. Also returns whether there are any. `None` if it has no history.
 pub(super) fn merge(known: &Known, mut foreign: Manifest) -> Option<(Manifest, bool)> {
     let Known { running, active, .. } = known;
     let deployed = running.versions.roots().filter(|(_, root)| root.replaces.is_some());

@@ -472,7 +472,8 @@ fn deployed_root_stays_until_an_image_brings_another() {
     }
 }
 
-/// A node whose service has a container image and files. Names such as "v1" stand for their content.
+/// A node whose service has a container image and files. Names such as "v1" stand for their
+/// content.
 struct Deployed(Known);
 
 impl Deployed {

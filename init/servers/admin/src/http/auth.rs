@@ -8,8 +8,8 @@ use sha2::{Digest, Sha256};
 
 use crate::Token;
 
-/// The stored form of a token, if there is one. The time that this takes depends neither on the token
-/// nor on the position of the match.
+/// The stored form of a token, if there is one. The time that this takes depends neither on the
+/// token nor on the position of the match.
 pub(crate) fn identify<'t>(tokens: &'t [Token], presented: &str) -> Option<&'t Token> {
     let hash: [u8; 32] = Sha256::digest(presented.as_bytes()).into();
     tokens.iter().fold(

@@ -1,8 +1,8 @@
 //! Requests between nodes, and their signatures.
 //!
-//! Each answer carries the node's *challenge*, which changes every minute. A request has a MAC over that
-//! challenge, its target and its length, so it is verified before its body is read. Bodies are sealed.
-//! A node before 0.5.0 sends no challenge, and exchanges a fixed token instead.
+//! Each answer carries the node's *challenge*, which changes every minute. A request has a MAC over
+//! that challenge, its target and its length, so it is verified before its body is read. Bodies are
+//! sealed. A node before 0.5.0 sends no challenge, and exchanges a fixed token instead.
 
 use std::net::SocketAddr;
 
@@ -48,7 +48,8 @@ pub(crate) fn is_signed(config: &AdminConfig, request: &Parts) -> bool {
     config.others.keys.iter().any(|key| fits(key, 0) || fits(key, 1))
 }
 
-/// Sends a GET, or a POST of `body`, to another node. Returns the body of an answer with status 200.
+/// Sends a GET, or a POST of `body`, to another node. Returns the body of an answer with
+/// status 200.
 pub(crate) async fn request(
     app: &App,
     address: SocketAddr,

@@ -1,7 +1,7 @@
 //! Logs why this node's previous boot ended, unless it was shut down.
 //!
-//! The evidence is in the events of all nodes. It arrives from the firmware, the watchdog, the state
-//! partition and the other nodes, each in its own time.
+//! The evidence is in the events of all nodes. It arrives from the firmware, the watchdog, the
+//! state partition and the other nodes, each in its own time.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -124,7 +124,8 @@ mod tests {
 
     use super::*;
 
-    /// An event in a boot such as `a2`, the second one of node `a`. The events of `b` are about `a`.
+    /// An event in a boot such as `a2`, the second one of node `a`. The events of `b` are about
+    /// `a`.
     fn event(&(boot, kind): &(&str, EventKind)) -> Event {
         Event {
             node: boot[..1].into(),

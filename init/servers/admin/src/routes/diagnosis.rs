@@ -1,4 +1,5 @@
-//! The routes that replace a shell. Each checks and logs its request, and another process does the work.
+//! The routes that replace a shell. Each checks and logs its request, and another process does the
+//! work.
 
 use std::sync::Arc;
 

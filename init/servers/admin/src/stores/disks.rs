@@ -11,7 +11,8 @@ const QUIET_MS: u64 = 7 * 24 * 3600 * 1000;
 /// The ATA attributes that count reallocated, uncorrectable and pending sectors.
 const ATA_ERRORS: [u64; 4] = [5, 187, 198, ATA_PENDING];
 const ATA_PENDING: u64 = 197;
-/// The ATA attributes whose value is the percentage of life that is left. Their ids differ by vendor.
+/// The ATA attributes whose value is the percentage of life that is left. Their ids differ by
+/// vendor.
 const ATA_LIFE: [&str; 4] =
     ["Wear_Leveling_Count", "Media_Wearout_Indicator", "SSD_Life_Left", "Percent_Lifetime_Remain"];
 

@@ -1,8 +1,8 @@
 //! The events of all nodes, also from earlier boots.
 //!
-//! An event has the uptime of its node. Its time of day follows from the moment of that boot on this
-//! node's clock. So events of nodes whose clocks differ are in their true order, and those from before
-//! the clock was set get the right time afterwards.
+//! An event has the uptime of its node. Its time of day follows from the moment of that boot on
+//! this node's clock. So events of nodes whose clocks differ are in their true order, and those
+//! from before the clock was set get the right time afterwards.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -251,7 +251,8 @@ impl App {
 /// Collects this node's events for ever, and has them and the services' output stored if there is a
 /// state partition.
 pub(crate) async fn collect(app: Arc<App>) {
-    // The versions that were stored last, and when. Nothing is written before the old events were read.
+    // The versions that were stored last, and when. Nothing is written before the old events were
+    // read.
     let mut stored = None;
     while app.config().boot != 0 {
         sleep(limits::REPORT).await;

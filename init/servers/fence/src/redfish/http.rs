@@ -1,6 +1,7 @@
 //! Blocking HTTPS requests to one BMC, each over a connection of its own.
 //!
-//! Redirects are followed here, because the method, the body and the password must stay with the BMC.
+//! Redirects are followed here, because the method, the body and the password must stay with the
+//! BMC.
 
 use std::io;
 use std::sync::{Arc, LazyLock};

@@ -104,7 +104,8 @@ pub enum ToNode {
     Journal,
     /// The status's problems are attached, as memory, for the console.
     Problems,
-    /// The channel of a [stream](crate::streams) is attached, for this process. It is closed if that fails.
+    /// The channel of a [stream](crate::streams) is attached, for this process. It is closed if
+    /// that fails.
     Stream(crate::Process),
     /// A channel for [`ToBalancer::List`](crate::balancer::ToBalancer::List) is attached.
     BalancerList,

@@ -31,8 +31,8 @@ pub enum ToFiles {
     Apply(Token, ServiceId),
     /// A service of the offer with this number has passed its trial.
     Passed(u64, ServiceId, Passed),
-    /// Install the files of the active update again, because the trial of the offer with this number
-    /// has ended: with this failure, or none. Answered by `Applied`.
+    /// Install the files of the active update again, because the trial of the offer with this
+    /// number has ended: with this failure, or none. Answered by `Applied`.
     Undo(Token, u64, Option<String>),
     /// No restart is under way, and the services use only the roots with these paths.
     Settled(Vec<String>),

@@ -21,8 +21,8 @@ pub enum ToNet {
     Disconnect(Vec<std::net::IpAddr>),
     /// Let new clients of these ports wait, and no others.
     Defer(Vec<kodo_sys::gate::Deferred>),
-    /// Wait until no request is under way at these addresses or ports, and then reset the connections at
-    /// the addresses. Answered by `Done`, unless that takes too long.
+    /// Wait until no request is under way at these addresses or ports, and then reset the
+    /// connections at the addresses. Answered by `Done`, unless that takes too long.
     Drain(Token, Vec<IpAddr>, Vec<u16>),
     /// Remove the gates: PID 1 cannot open them.
     Ungate,
@@ -40,7 +40,8 @@ pub enum ToNet {
     Carrier(u32),
     /// Make the kernel send the notifications that it holds back for these links.
     Hurry(Vec<u32>),
-    /// Steer this NIC's packets now, because its driver may have moved its interrupts. Answered by `Queues`.
+    /// Steer this NIC's packets now, because its driver may have moved its interrupts. Answered by
+    /// `Queues`.
     Steer(u32),
     /// Set these sysctls, and restore those of earlier requests.
     Sysctls(std::collections::BTreeMap<String, String>),

@@ -18,7 +18,8 @@ pub struct Instance {
     pub service: String,
     pub port: u16,
     pub group: String,
-    /// The routes whose servers every node can check. Each has its state while nothing is known of them.
+    /// The routes whose servers every node can check. Each has its state while nothing is known of
+    /// them.
     pub compared: BTreeMap<String, Unserved>,
     pub servers: BTreeSet<Endpoint>,
     /// The emergency servers, each with its route's name. No drain applies to them.
@@ -93,7 +94,8 @@ pub struct Facts {
     /// The groups that run here, once the partition was read.
     pub groups: Vec<String>,
     pub peers: Vec<String>,
-    /// The number of this process's wishes that are stored and in force, as far as that is possible.
+    /// The number of this process's wishes that are stored and in force, as far as that is
+    /// possible.
     pub fulfilled: u64,
     /// Why that was not possible.
     pub trouble: Option<String>,

@@ -16,8 +16,8 @@ pub enum ToStorage {
     Setup(StorageSetup),
     /// Examine the disks now. Answered by `Disks`, and then `Done`.
     Scan(Token),
-    /// A request is attached as memory, sealed with one of these keys. Answered by `Done`, and in that
-    /// memory.
+    /// A request is attached as memory, sealed with one of these keys. Answered by `Done`, and in
+    /// that memory.
     Command { token: Token, operator: Name, keys: Vec<Key> },
 }
 

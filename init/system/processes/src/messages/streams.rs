@@ -1,7 +1,8 @@
 //! Messages of the processes that answer with a stream.
 //!
-//! The admin process makes a channel for each stream, and PID 1 passes its far end on. The first message
-//! in it is the task, and the first one back is a [`Begin`]. Each later datagram is a part of the stream.
+//! The admin process makes a channel for each stream, and PID 1 passes its far end on. The first
+//! message in it is the task, and the first one back is a [`Begin`]. Each later datagram is a part
+//! of the stream.
 
 use kodo_api::{Capture, ConnectionKind};
 use kodo_settings::network::Cidr;

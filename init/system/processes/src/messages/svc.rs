@@ -34,8 +34,8 @@ pub enum ToSvc {
     /// The marks that the cluster has: see [`failure_mark`].
     Marks(Vec<u32>),
     /// Act on a service. Answered when that is done: when its program runs or reports that it is
-    /// ready, when no process can run again after a kill, and when the hook or the agent's action that
-    /// changes its role has ended.
+    /// ready, when no process can run again after a kill, and when the hook or the agent's action
+    /// that changes its role has ended.
     Act(Token, Action),
     /// Check a service through its agent or a program beside it. Answered by `Probed`, or not at
     /// all.
@@ -45,7 +45,8 @@ pub enum ToSvc {
     /// Send a service its reload signal, if its main process has at least this [`Readiness`].
     /// Answered by `Reloaded`.
     Reload(ServiceId, Readiness),
-    /// PID 1's end of the channel to this process is attached. Services' output goes there from now on.
+    /// PID 1's end of the channel to this process is attached. Services' output goes there from now
+    /// on.
     Observer(Process),
     /// Kill the main process of every service, for an operator's drill. Not answered.
     Drill,
@@ -69,7 +70,8 @@ pub struct CheckSetup {
     pub timeout: Duration,
 }
 
-/// The mark by which all nodes remember that a job without a volume has failed. `title` is `SERVICE/JOB`.
+/// The mark by which all nodes remember that a job without a volume has failed. `title` is
+/// `SERVICE/JOB`.
 #[must_use]
 pub fn failure_mark(title: &str) -> u32 {
     kodo_engine::operator::tag(&format!("failed job {title}")).max(1)
@@ -115,7 +117,8 @@ pub enum Readiness {
     Handles,
 }
 
-/// The [`ServiceSetup::weight`] of the owner's programs. Proxies, backups and the built-in web server have 1.
+/// The [`ServiceSetup::weight`] of the owner's programs. Proxies, backups and the built-in web
+/// server have 1.
 pub const APPLICATION_WEIGHT: u8 = 4;
 
 /// Settings of a service for the svc helper.
@@ -190,7 +193,8 @@ pub struct RootSetup {
     pub is_container: bool,
     /// Environment variables as `NAME=value`, in addition to those of every service.
     pub environment: Vec<kodo_settings::Secret>,
-    /// Whether its certificates are watched. A proxy has placeholders, and presents the one that expires first.
+    /// Whether its certificates are watched. A proxy has placeholders, and presents the one that
+    /// expires first.
     pub watches_certificates: bool,
     /// Whether it runs only on the NUMA node of the LAN's NIC, because its threads share locks.
     pub stays_near_nic: bool,
@@ -221,8 +225,8 @@ pub enum FromSvc {
     Exited(ServiceId, Exit),
     ChildEnded(Process, String),
     RunEnded(ServiceId),
-    /// Store the record of a job, which has this title, on the volume with this name. Without a volume,
-    /// only its [`failure_mark`] is kept.
+    /// Store the record of a job, which has this title, on the volume with this name. Without a
+    /// volume, only its [`failure_mark`] is kept.
     Job {
         volume: Option<String>,
         title: String,

@@ -24,8 +24,8 @@ pub enum ToVolume {
     Obey(Token, VolumeId, VolumeAction),
     /// Answer the question with this number: the copy here may write alone.
     GoAlone(VolumeId, u32),
-    /// A request of an export or import, sealed in the attached memory. Answered by `Obeyed`, and in
-    /// that memory.
+    /// A request of an export or import, sealed in the attached memory. Answered by `Obeyed`, and
+    /// in that memory.
     Archive(VolumeId, Relayed),
     /// Store the record of the job with this title on the volume.
     Job(VolumeId, String, crate::svc::JobRecord),

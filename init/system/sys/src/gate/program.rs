@@ -2,11 +2,11 @@
 //!
 //! Read first: RFC 826 (ARP), RFC 5227 (probes), RFC 4861 (neighbour discovery), RFC 9669 (BPF).
 //!
-//! An incoming frame belongs to a VIP if the VIP is its IP destination; an outgoing one, if the VIP is
-//! its sender. It is dropped once the VIP's deadline has passed. All other frames pass unchanged:
-//! heartbeats, static addresses, ARP probes (sender 0.0.0.0), and frames that are too short for
-//! these fields. ARP and multicast solicitations come in, because PID 1 must see other machines' claims;
-//! the kernel's answers do not go out. The kernel checks the bounds of each read.
+//! An incoming frame belongs to a VIP if the VIP is its IP destination; an outgoing one, if the VIP
+//! is its sender. It is dropped once the VIP's deadline has passed. All other frames pass
+//! unchanged: heartbeats, static addresses, ARP probes (sender 0.0.0.0), and frames that are too
+//! short for these fields. ARP and multicast solicitations come in, because PID 1 must see other
+//! machines' claims; the kernel's answers do not go out. The kernel checks the bounds of each read.
 //!
 //! VLAN tags are skipped, whether the NIC has stripped them or not, because the kernel treats a
 //! frame for VLAN 0 like an untagged one. IPv6 neighbour discovery after extension headers is
@@ -23,17 +23,18 @@
 //! | open, shared | accepted | accepted | forwarded to the old node |
 //! | closed, not shared | | sent back if the holder forwarded them, else dropped | the same |
 //!
-//! If the neighbour is `ff:ff:ff:ff:ff:ff`, no node takes new connections yet: nothing is forwarded.
-//! Clients only wait for an address that resolves, so ARP and advertisements have a second deadline.
+//! If the neighbour is `ff:ff:ff:ff:ff:ff`, no node takes new connections yet: nothing is
+//! forwarded. Clients only wait for an address that resolves, so ARP and advertisements have a
+//! second deadline.
 //!
 //! While a VIP is shared, a node accepts every segment that the other one forwards. So for a new
 //! connection that reaches the old node, only the new node's gate decides: once it is open, the new
 //! node answers; until then, the old one does. Segments cannot loop: that would need two nodes that
 //! both do not share the VIP, and that each take the other one for its holder.
 //!
-//! A balancer's port has no socket at all, not even a listening one. Both nodes know its connections,
-//! so each accepts their segments. The old node only drops SYNs: the new node must not get the VIP
-//! before it knows the last connection.
+//! A balancer's port has no socket at all, not even a listening one. Both nodes know its
+//! connections, so each accepts their segments. The old node only drops SYNs: the new node must not
+//! get the VIP before it knows the last connection.
 
 mod deferral;
 
@@ -67,7 +68,8 @@ const SYN_ACK: i32 = 0x12;
 /// `TCP_LISTEN`, a socket state, and the offset of the state in `struct bpf_sock`.
 const LISTENS: i32 = 10;
 const STATE: i16 = 72;
-/// Offsets in `struct __sk_buff` of the index of the NIC on which a frame arrived, and of the present one.
+/// Offsets in `struct __sk_buff` of the index of the NIC on which a frame arrived, and of the
+/// present one.
 const ARRIVAL: i16 = 36;
 const NIC: i16 = 40;
 /// Offsets there of the pointers to the beginning and the end of the frame's first buffer.
@@ -93,7 +95,8 @@ const ETHERNET: i16 = -48;
 /// Addresses and ports of a connection: up to 36 bytes.
 const TUPLE: i16 = -88;
 
-/// Offsets of an ARP packet's sender and of a neighbour advertisement's target, and the latter's type.
+/// Offsets of an ARP packet's sender and of a neighbour advertisement's target, and the latter's
+/// type.
 const ARP_SENDER: i32 = 14;
 const TARGET: i32 = 48;
 const ADVERTISEMENT: i32 = 136;
@@ -282,7 +285,8 @@ fn field(code: &mut Code, offset: i32, size: Size, short: Label) {
 fn find_ipv4(code: &mut Code, tables: Tables<'_>, stranger: Label) {
     let hashed = code.label();
     let found = code.label();
-    // The address's last byte is the key. The entry tells whether no VIP, one, or several end with it.
+    // The address's last byte is the key. The entry tells whether no VIP, one, or several end with
+    // it.
     code.load(R1, Size::Byte, R10, ADDRESS_IPV4 + 3);
     code.store(Size::Word, R10, SLOT, R1);
     code.map(R1, tables.shortcuts.as_raw_fd());

@@ -1,5 +1,5 @@
-//! Random firewalls and their imports get the same packets in this kernel. Each difference must be one
-//! that the import's report names. `KODO_SEEDS=FIRST..END` selects other rule sets.
+//! Random firewalls and their imports get the same packets in this kernel. Each difference must be
+//! one that the import's report names. `KODO_SEEDS=FIRST..END` selects other rule sets.
 
 mod rules;
 

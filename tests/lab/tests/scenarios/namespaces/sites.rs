@@ -1,5 +1,5 @@
-//! keepalived in front of a server with its own configuration: the imported service does the old job,
-//! and reloads its configuration.
+//! keepalived in front of a server with its own configuration: the imported service does the old
+//! job, and reloads its configuration.
 
 use std::net::{SocketAddr, UdpSocket};
 use std::time::{Duration, Instant};

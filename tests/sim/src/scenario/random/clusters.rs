@@ -15,7 +15,8 @@ pub(super) fn draw(draft: &mut Draft) {
     machines(draft);
 }
 
-/// The work grows with the square of the size, so the largest clusters have a scenario of their own.
+/// The work grows with the square of the size, so the largest clusters have a scenario of their
+/// own.
 fn size(draft: &mut Draft) {
     use Policy::{Accept, Fence, Ping, Quorum, QuorumFirst, Witness};
     let (nodes, policies): (usize, &[Policy]) = match draft.rng.below(100) {

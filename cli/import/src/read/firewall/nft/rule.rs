@@ -12,7 +12,8 @@ use crate::read::firewall::RULES;
 
 /// Words that begin a verdict.
 const VERDICTS: &str = "accept drop reject return jump goto continue masquerade snat dnat queue redirect tproxy synproxy fwd vmap";
-/// Words that begin a condition or statement. Reading goes on at one of them after an unknown condition.
+/// Words that begin a condition or statement. Reading goes on at one of them after an unknown
+/// condition.
 const BEGINNINGS: &str =
     "ip ip6 tcp udp th meta ct iif oif iifname oifname icmp icmpv6 counter log comment xt";
 /// Options of `log` and `counter`, each with a value.

@@ -47,8 +47,8 @@ impl Engine {
             && (self.partners_release(replica).keeps_records || replica.recorded.held().is_none())
     }
 
-    /// Whether heartbeats lend a timed right. A standby lends none to the holder, because it would have
-    /// to wait for its end in a failover.
+    /// Whether heartbeats lend a timed right. A standby lends none to the holder, because it would
+    /// have to wait for its end in a failover.
     fn lends_timed(&self, replica: &Replica) -> bool {
         replica.partner.zip(replica.group).is_some_and(|(partner, id)| {
             let gone = self.grants.absent[partner.index()].gone;
@@ -208,8 +208,8 @@ impl Engine {
         }
     }
 
-    /// Whether a node's lease ends when this node gets one without it. After `takeover-anyway` a node
-    /// renews its lease with fewer votes, which only the members of its view know.
+    /// Whether a node's lease ends when this node gets one without it. After `takeover-anyway` a
+    /// node renews its lease with fewer votes, which only the members of its view know.
     fn shares_quorum_with(&self, node: NodeId) -> bool {
         let view = self.incarnation(node).and_then(|incarnation| incarnation.reported.view);
         self.fences()

@@ -1,9 +1,9 @@
-//! Rights to promote that rest on the arbiter's record ([`crate::record`]). They have no time limit,
-//! and outlast reboots.
+//! Rights to promote that rest on the arbiter's record ([`crate::record`]). They have no time
+//! limit, and outlast reboots.
 //!
 //! Owns this node's right, and what the partner may hold. A node takes or offers a right only while
-//! neither node can hold one of another record. So the arbiter that confirms a node's right can also
-//! end the partner's, even if several records of the volume exist on several disks.
+//! neither node can hold one of another record. So the arbiter that confirms a node's right can
+//! also end the partner's, even if several records of the volume exist on several disks.
 
 use crate::record::statement::Statement;
 use crate::record::{Generation, Record};
@@ -120,8 +120,9 @@ impl Recorded {
         same.max_by_key(|generation| generation.number)
     }
 
-    /// The generation that a claim names. A replica that is not known to be current must not use one that
-    /// it knows only from its partner: the arbiter would grant that claim, although it has voided the right.
+    /// The generation that a claim names. A replica that is not known to be current must not use
+    /// one that it knows only from its partner: the arbiter would grant that claim, although it has
+    /// voided the right.
     pub(super) fn claimable(&self, is_current: bool) -> Option<Generation> {
         let heard = self.record()?.generation;
         if is_current { self.newest() } else { Some(heard) }
@@ -154,8 +155,8 @@ impl Recorded {
         self.right.zip(self.record()).is_some_and(|((right, _), record)| record.voids(me, right))
     }
 
-    /// Whether the partner has claimed the record, and has offered no right since. Its disk may then
-    /// still have the mark, even after a resync.
+    /// Whether the partner has claimed the record, and has offered no right since. Its disk may
+    /// then still have the mark, even after a resync.
     pub(super) fn is_partners(&self, me: NodeId) -> bool {
         self.record().is_some_and(|record| {
             record.claimant.is_some_and(|node| node != me)
@@ -340,8 +341,9 @@ impl Recorded {
         }
     }
 
-    /// Takes the right on the state partition. It counts at the end of the search for that partition.
-    /// Later it counts as after a reboot, unless either node may have a right of another record by then.
+    /// Takes the right on the state partition. It counts at the end of the search for that
+    /// partition. Later it counts as after a reboot, unless either node may have a right of another
+    /// record by then.
     pub(super) fn restore(&mut self, right: Option<Right>, was_read: bool) {
         self.note_stored(right, false);
         let before = self.disk;

@@ -1,9 +1,9 @@
 //! Rights to promote that end with time, for replicas that no record covers.
 //!
-//! Owns this node's right, and the one that it has lent. A right is in memory only. It lasts for T on
-//! the borrower's clock, from when the borrower *sent* the heartbeat that the lender's one echoes. The
-//! lender counts T′ from when it *received* that heartbeat, which is later. Where nodes are fenced, T
-//! never ends.
+//! Owns this node's right, and the one that it has lent. A right is in memory only. It lasts for T
+//! on the borrower's clock, from when the borrower *sent* the heartbeat that the lender's one
+//! echoes. The lender counts T′ from when it *received* that heartbeat, which is later. Where nodes
+//! are fenced, T never ends.
 
 use crate::types::Now;
 
@@ -37,9 +37,9 @@ impl Timed {
     }
 
     /// Takes a heartbeat that recalls it. `echoed` is this node's newest heartbeat that the partner
-    /// received, and `sent` the newest one sent. The right ends only once the partner has shown that
-    /// it still receives: a deaf holder gains nothing by that, and its standby needs the right. True
-    /// if the partner should get a heartbeat to show it.
+    /// received, and `sent` the newest one sent. The right ends only once the partner has shown
+    /// that it still receives: a deaf holder gains nothing by that, and its standby needs the
+    /// right. True if the partner should get a heartbeat to show it.
     pub(super) fn recall(&mut self, now: Now, echoed: u64, sent: u64) -> bool {
         match self.recalled_after {
             None if self.valid_until(now).is_some() => {

@@ -60,8 +60,8 @@ impl Cluster {
         }
     }
 
-    /// The port of a node on the network through which all nodes reach all their BGP peers, if there is
-    /// such a network.
+    /// The port of a node on the network through which all nodes reach all their BGP peers, if
+    /// there is such a network.
     pub(super) fn uplink(&self, me: usize) -> Option<Port> {
         let node = &self.nodes[me];
         self.speaker(node)?;

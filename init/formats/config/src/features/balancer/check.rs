@@ -18,15 +18,17 @@ pub(crate) use kodo_settings::balancer::{Check, CheckKind};
 /// The longest host name (RFC 1035, 2.3.4), and the longest datagram of a check.
 const TEXT: usize = 253;
 
-/// The health check of real servers. `[balancer.server.probe]` and `[proxy.route.probe]` have the same
-/// keys.
+/// The health check of real servers. `[balancer.server.probe]` and `[proxy.route.probe]` have the
+/// same keys.
 ///
 /// Change: live
 #[derive(Clone, Debug, Default, Deserialize, Documented)]
 pub(crate) struct Table {
-    /// `"tcp"`, `"http"`, `"https"`, `"udp"`, `"dns"`, or `"none"` for a server that always counts as up.
+    /// `"tcp"`, `"http"`, `"https"`, `"udp"`, `"dns"`, or `"none"` for a server that always counts
+    /// as up.
     ///
-    /// Default: `"http"` if `path`, `status`, `body` or `host` is set; otherwise the balancer's protocol
+    /// Default: `"http"` if `path`, `status`, `body` or `host` is set; otherwise the balancer's
+    /// protocol
     kind: Option<Text<Word>>,
     /// The port to check, such as a TCP port of a UDP server.
     ///
@@ -46,10 +48,10 @@ pub(crate) struct Table {
     ///
     /// Default: the server's address
     host: Option<Spanned<String>>,
-    /// For `"udp"`: a datagram that the server must answer. Without `send`, the check fails only if the
-    /// port is closed or the host is reported unreachable. A powered-off server can then stay in use for a
-    /// minute, or indefinitely if its router reports no errors. Also without `send`, a failed server must
-    /// pass at least 3 checks before it is used again.
+    /// For `"udp"`: a datagram that the server must answer. Without `send`, the check fails only if
+    /// the port is closed or the host is reported unreachable. A powered-off server can then stay
+    /// in use for a minute, or indefinitely if its router reports no errors. Also without `send`, a
+    /// failed server must pass at least 3 checks before it is used again.
     send: Option<Spanned<String>>,
     /// The time between checks.
     ///

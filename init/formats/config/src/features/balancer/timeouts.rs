@@ -20,8 +20,8 @@ const LONGEST: Duration = Duration::from_secs(576 * 3600);
 /// Change: live
 #[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
-    /// An established connection. Raise it for idle database, IMAP or SSH clients, which otherwise lose
-    /// their server.
+    /// An established connection. Raise it for idle database, IMAP or SSH clients, which otherwise
+    /// lose their server.
     ///
     /// Default: `"15min"`
     tcp_timeout: Option<Text<Duration>>,

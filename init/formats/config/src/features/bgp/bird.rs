@@ -7,7 +7,8 @@ use crate::cluster::{Community, Peer, Session, Speaker};
 
 pub use kodo_node::io::Preference;
 
-/// The MED of epoch 0. It falls with each new holder, so routers prefer that one before the old route is gone.
+/// The MED of epoch 0. It falls with each new holder, so routers prefer that one before the old
+/// route is gone.
 const MED: u64 = 2_000_000_000;
 /// The MED of a route that is about to be withdrawn.
 const LEAVING: u64 = MED + 1;

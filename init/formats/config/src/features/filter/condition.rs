@@ -15,7 +15,8 @@ pub(super) enum Side {
     Destination,
 }
 
-/// One condition. The addresses in a list have one IP version, and links are numbered as by `links`.
+/// One condition. The addresses in a list have one IP version, and links are numbered as by
+/// `links`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Condition {
     /// It arrives, or leaves, on one of these links.

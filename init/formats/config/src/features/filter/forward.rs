@@ -169,7 +169,8 @@ impl Rules<'_> {
             (Protocol::Udp, false) => sockets(IpProtocol::UDP, Side::Source, &servers),
         };
         if balancer.forward == Forward::Nat {
-            // Connection tracking does not know these flows. IPVS translates the errors after this chain.
+            // Connection tracking does not know these flows. IPVS translates the errors after this
+            // chain.
             let vip = self
                 .cluster
                 .vips

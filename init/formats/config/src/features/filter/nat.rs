@@ -23,15 +23,15 @@ use crate::shared::value::{Name, Text};
 /// Change: live
 #[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
-    /// The name of the outside VIP. All NAT VIPs must be in one group, which should also contain the VIP
-    /// that the inside hosts use as their gateway.
+    /// The name of the outside VIP. All NAT VIPs must be in one group, which should also contain
+    /// the VIP that the inside hosts use as their gateway.
     vip: Text<Name>,
     /// One of the VIP's addresses.
     ///
     /// Default: the VIP's first of that IP version
     address: Option<Text<IpAddr>>,
-    /// Without `to`: the inside hosts whose source address becomes the VIP. With `to`: the clients that may
-    /// connect.
+    /// Without `to`: the inside hosts whose source address becomes the VIP. With `to`: the clients
+    /// that may connect.
     ///
     /// Default: with `to`, anywhere
     from: Networks,

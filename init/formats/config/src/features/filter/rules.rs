@@ -172,7 +172,8 @@ impl<'a> Rules<'a> {
         let filter = self.filter;
         let node = self.node;
         let own = self.filter.lines.own;
-        // The kernel would reset a connection whose entry is late. FTP's are picked up after a failover.
+        // The kernel would reset a connection whose entry is late. FTP's are picked up after a
+        // failover.
         let has_ftp = |at| {
             cluster
                 .balancers

@@ -10,7 +10,8 @@ use kodo_settings::filter::{Chain, Rule};
 const TRIAL: &str = "kodo-trial";
 /// The counters of all dropped packets: those for the node, and those for other hosts.
 pub const DROPPED: [&str; 2] = ["dropped_input", "dropped_forward"];
-/// The NFLOG group that gets the beginnings of dropped packets, each with the name of its rule's counter.
+/// The NFLOG group that gets the beginnings of dropped packets, each with the name of its rule's
+/// counter.
 pub const LOG_GROUP: u16 = 1;
 /// Each rule has a limit of its own, so that a scan does not hide the drops of other rules.
 const LOG: &str = "limit rate 10/second burst 30 packets log snaplen 64";

@@ -1,5 +1,5 @@
-//! The packets that connection tracking skips, so that a full table stops none of them: the node's own
-//! TCP, its listeners' clients, and the balancers' connections.
+//! The packets that connection tracking skips, so that a full table stops none of them: the node's
+//! own TCP, its listeners' clients, and the balancers' connections.
 
 use core::net::IpAddr;
 use std::collections::BTreeSet;
@@ -133,7 +133,8 @@ impl Rules<'_> {
                         && target.port.is_none_or(|port| port == server.port())
                 })
             });
-            // A server may send its own requests from the port on which it serves, as NTP and SIP do.
+            // A server may send its own requests from the port on which it serves, as NTP and SIP
+            // do.
             all.retain(|server| {
                 protocol != Protocol::Udp
                     || !filter

@@ -129,7 +129,8 @@ impl Rules<'_> {
                 Action::Snat(*address, Some(free)),
             );
         }
-        // Without a range, the kernel keeps a free port, and replaces a reserved one by another reserved one.
+        // Without a range, the kernel keeps a free port, and replaces a reserved one by another
+        // reserved one.
         self.add(*line, "source NAT", packets, Action::Snat(*address, None));
     }
 }

@@ -16,7 +16,8 @@ pub(crate) fn warn_of_fragile_gateways(
     places: &[core::ops::Range<usize>],
 ) {
     for (at, group) in cluster.groups.iter().enumerate() {
-        // With `[filter]`, the rules decide whether the nodes route. Ports also forward for balancers.
+        // With `[filter]`, the rules decide whether the nodes route. Ports also forward for
+        // balancers.
         let is_gateway = cluster.routes(group)
             && cluster.filter.as_ref().is_none_or(|_| cluster.gateway().is_some());
         let promoted = group.promotes.iter().flat_map(|clone| &cluster.groups[*clone].members);

@@ -37,8 +37,8 @@ pub(super) struct Table {
     ///
     /// Default: `587`, `465` or `25`, by `tls`
     port: Option<Spanned<u16>>,
-    /// `"starttls"`, `"implicit"`, `"none"`. With `"starttls"`, no mail is sent to a server that does not
-    /// offer STARTTLS.
+    /// `"starttls"`, `"implicit"`, `"none"`. With `"starttls"`, no mail is sent to a server that
+    /// does not offer STARTTLS.
     ///
     /// Default: `"starttls"`
     tls: Option<Text<MailTls>>,
@@ -56,8 +56,8 @@ pub(super) struct Table {
     from: Text<Address>,
     /// A list of up to 16 addresses.
     to: Spanned<Vec<Text<Address>>>,
-    /// The time between two [messages from a healthy cluster](../operate/monitoring.md#a-dead-mans-switch),
-    /// from `"10s"`.
+    /// The time between two [messages from a healthy
+    /// cluster](../operate/monitoring.md#a-dead-mans-switch), from `"10s"`.
     ///
     /// Default: none
     all_well_interval: Option<Text<core::time::Duration>>,

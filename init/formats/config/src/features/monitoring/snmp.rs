@@ -42,10 +42,11 @@ pub(super) struct Tables {
     pub(super) traps: Vec<Entry<TrapTable>>,
 }
 
-/// The SNMP agent of each node; see [monitoring](../operate/monitoring.md#snmp). The agent listens only if
-/// you set `community_file` or add an `[[snmp.user]]`. SNMP, syslog, webhooks and mail require `[admin]`.
-/// You may have up to four each of `[[snmp.user]]`, `[[snmp.trap]]`, `[[syslog]]`, `[[webhook]]` and
-/// `[[mail]]`. A file that holds a secret, such as `community_file`, must contain a single line.
+/// The SNMP agent of each node; see [monitoring](../operate/monitoring.md#snmp). The agent listens
+/// only if you set `community_file` or add an `[[snmp.user]]`. SNMP, syslog, webhooks and mail
+/// require `[admin]`. You may have up to four each of `[[snmp.user]]`, `[[snmp.trap]]`,
+/// `[[syslog]]`, `[[webhook]]` and `[[mail]]`. A file that holds a secret, such as
+/// `community_file`, must contain a single line.
 ///
 /// Change: live
 #[derive(Debug, Deserialize, Documented)]

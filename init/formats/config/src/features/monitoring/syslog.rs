@@ -11,7 +11,8 @@ use crate::shared::check::value;
 use crate::shared::entry::Entry;
 use crate::shared::value::{Choice, Name, Text};
 
-/// A syslog server to which the nodes send every event; see [monitoring](../operate/monitoring.md#syslog).
+/// A syslog server to which the nodes send every event; see
+/// [monitoring](../operate/monitoring.md#syslog).
 ///
 /// Change: live
 #[derive(Debug, Deserialize, Documented)]

@@ -53,13 +53,13 @@ pub(super) struct Table {
     ///
     /// Default: public authorities
     ca_file: Option<Spanned<String>>,
-    /// `"json"`, `"slack"`, `"teams"`, `"discord"`, `"google-chat"`, `"pagerduty"`, `"alertmanager"`: see
-    /// [webhooks](../operate/monitoring.md#webhooks).
+    /// `"json"`, `"slack"`, `"teams"`, `"discord"`, `"google-chat"`, `"pagerduty"`,
+    /// `"alertmanager"`: see [webhooks](../operate/monitoring.md#webhooks).
     ///
     /// Default: `"json"`
     format: Option<Text<WebhookFormat>>,
-    /// The time between two [messages from a healthy cluster](../operate/monitoring.md#a-dead-mans-switch),
-    /// from `"10s"`.
+    /// The time between two [messages from a healthy
+    /// cluster](../operate/monitoring.md#a-dead-mans-switch), from `"10s"`.
     ///
     /// Default: none
     all_well_interval: Option<Text<core::time::Duration>>,

@@ -60,7 +60,8 @@ pub(crate) struct Table {
     ///
     /// Default: none
     contact: Option<Vec<Text<Address>>>,
-    /// The key id of an external account binding, which ZeroSSL, Google, Sectigo and DigiCert require.
+    /// The key id of an external account binding, which ZeroSSL, Google, Sectigo and DigiCert
+    /// require.
     ///
     /// Default: none
     eab_key_id: Option<Spanned<String>>,

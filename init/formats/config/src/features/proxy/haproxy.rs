@@ -49,7 +49,8 @@ defaults
   timeout tunnel 1h
 ";
 
-/// Waits for [`kodo_node::limits::DEFERRAL`] while the server's SYNs are dropped, and for 7 s if it refuses.
+/// Waits for [`kodo_node::limits::DEFERRAL`] while the server's SYNs are dropped, and for 7 s if it
+/// refuses.
 const WAITS: &str = "  timeout connect 15s\n  retries 7\n";
 
 /// Only for servers with health checks. Any other server would stay down for ever.
@@ -287,7 +288,8 @@ fn write_frontend(out: &mut String, proxy: &Proxy) {
     } else {
         format!(" crt-list {name}.list")
     };
-    // A standby does not have the address yet. Of two certificates for a name, the first one is served.
+    // A standby does not have the address yet. Of two certificates for a name, the first one is
+    // served.
     let binds = |first: &str| -> String {
         let bind = |at: &IpAddr| {
             format!("  bind {} transparent{tls}{first}{own}\n", socket(*at, proxy.port))
@@ -461,8 +463,8 @@ fn write_backend(out: &mut String, proxy: &Proxy, n: u32, route: &ProxyRoute) {
             " backup non-stick",
         ),
         Failover::Stay => {
-            // One entry stands for all clients, but each that connects needs room for another. A refused
-            // connection must not change it.
+            // One entry stands for all clients, but each that connects needs room for another. A
+            // refused connection must not change it.
             line!(
                 out,
                 "  stick-table type integer size 1m nopurge peers kodo:nodes\n  stick on int(1)\n  no option redispatch"

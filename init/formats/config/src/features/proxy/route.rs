@@ -40,12 +40,13 @@ pub(crate) struct Table {
     ///
     /// Default: any
     path_regex: Option<Spanned<String>>,
-    /// A table of header names and regular expressions, which ignore letter case: `{ Host = "photos" }`.
+    /// A table of header names and regular expressions, which ignore letter case:
+    /// `{ Host = "photos" }`.
     ///
     /// Default: any
     header_regex: Option<Headers>,
-    /// Instead of servers: `"https"` for the same URL with TLS, or a URL. A URL without a path keeps the
-    /// request's path and query.
+    /// Instead of servers: `"https"` for the same URL with TLS, or a URL. A URL without a path
+    /// keeps the request's path and query.
     redirect: Option<Spanned<String>>,
     /// The HTTP status of the redirect: 301, 302, 303, 307 or 308.
     ///
@@ -63,21 +64,23 @@ pub(crate) struct Table {
     ///
     /// Default: off
     sticky: Option<Text<Duration>>,
-    /// `"address"`, `"cookie NAME"`, `"header NAME"`, `"parameter NAME"` (of the query), `"path-parameter"`
-    /// (after `;`), `"login"` (basic authentication).
+    /// `"address"`, `"cookie NAME"`, `"header NAME"`, `"parameter NAME"` (of the query),
+    /// `"path-parameter"` (after `;`), `"login"` (basic authentication).
     ///
     /// Default: `"address"`
     sticky_by: Option<Spanned<String>>,
-    /// `"ADDRESS:PORT"` of a server that is used while all others are down. Its only health check is that
-    /// it accepts connections. Sticky clients do not stay on this server.
+    /// `"ADDRESS:PORT"` of a server that is used while all others are down. Its only health check
+    /// is that it accepts connections. Sticky clients do not stay on this server.
     ///
     /// Default: none
     emergency: Option<Text<Endpoint>>,
-    /// `"v1"` or `"v2"`: servers get the client's address by the PROXY protocol, and must expect it.
+    /// `"v1"` or `"v2"`: servers get the client's address by the PROXY protocol, and must expect
+    /// it.
     ///
     /// Default: off
     send_proxy: Option<Text<ProxyVersion>>,
-    /// `true`: the health check sends the PROXY header even if it uses another `port` than the server.
+    /// `true`: the health check sends the PROXY header even if it uses another `port` than the
+    /// server.
     ///
     /// Default: `false`
     probe_send_proxy: Option<Spanned<bool>>,
@@ -102,8 +105,8 @@ enum Hosts {
 pub(crate) struct ServerTable {
     /// `"ADDRESS:PORT"`.
     address: Option<Text<Endpoint>>,
-    /// Instead of `address`: a `[[service]]` of this cluster. Each node that may run the service becomes a
-    /// server.
+    /// Instead of `address`: a `[[service]]` of this cluster. Each node that may run the service
+    /// becomes a server.
     service: Option<Text<Name>>,
     /// Its share of the clients, from 0 to 256.
     ///
@@ -241,7 +244,8 @@ pub(super) fn read(
                 .help("list it once");
         }
     }
-    // The short form's service starts before the VIP of its group, and has a health check of its own.
+    // The short form's service starts before the VIP of its group, and has a health check of its
+    // own.
     let is_local = |server: &Spanned<Backend>| server.get_ref().address.ip().is_loopback();
     let check = if is_implied && !all.is_empty() && all.iter().all(is_local) {
         check::Table::none(&span)

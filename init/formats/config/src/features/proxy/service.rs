@@ -39,7 +39,8 @@ pub(crate) fn add(
         let (Some((first, _)), Some(group_name)) = (own.clone().next(), group.name.as_str()) else {
             continue;
         };
-        // Nodes of two releases need the same groups, so only this newer key gets a hot standby beside a volume.
+        // Nodes of two releases need the same groups, so only this newer key gets a hot standby
+        // beside a volume.
         let is_short = own.clone().any(|(table, _)| table.value.service.is_some());
         let secure =
             own.any(|(table, _)| table.value.certificates.iter().flatten().next().is_some());

@@ -38,7 +38,8 @@ impl<'f> Expansion<'f> {
         Expansion { groups, vips, redirects: Vec::new() }
     }
 
-    /// Adds the default keys and the last route to a proxy with `service`. Returns `None` after an error.
+    /// Adds the default keys and the last route to a proxy with `service`. Returns `None` after an
+    /// error.
     pub(crate) fn expand(
         &mut self,
         sink: &mut Sink<'_>,

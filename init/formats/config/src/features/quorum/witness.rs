@@ -27,8 +27,8 @@ pub(crate) struct Table {
     ///
     /// Default: `5581`
     pub(crate) port: Option<Spanned<u16>>,
-    /// The key that signs requests to the witness and its votes: 64 hexadecimal digits, not the cluster's
-    /// key.
+    /// The key that signs requests to the witness and its votes: 64 hexadecimal digits, not the
+    /// cluster's key.
     pub(crate) key: Option<Text<Hex256>>,
     /// Instead of `key`: a file that contains it.
     pub(crate) key_file: Option<Spanned<String>>,

@@ -82,7 +82,8 @@ fn split_line(text: &str) -> (&str, &str) {
     text.split_once('\n').unwrap_or((text, ""))
 }
 
-/// Reads the assignment at the start of a text. Returns its name, its value and the following lines.
+/// Reads the assignment at the start of a text. Returns its name, its value and the following
+/// lines.
 fn assignment<'t>(
     text: &'t str,
     known: &Variables,

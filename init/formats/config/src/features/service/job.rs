@@ -24,8 +24,8 @@ const JOBS: usize = 32;
 const COMMAND_BYTES: usize = 1000;
 const DEFAULT_TIMEOUT_MS: u64 = 3_600_000;
 
-/// A [scheduled command](../configure/jobs.md#scheduled-jobs) of the preceding `[[service]]`, which may
-/// have 32.
+/// A [scheduled command](../configure/jobs.md#scheduled-jobs) of the preceding `[[service]]`, which
+/// may have 32.
 ///
 /// Change: live
 #[derive(Clone, Debug, Deserialize, Documented)]
@@ -44,8 +44,8 @@ pub(crate) struct Table {
     ///
     /// Default: `"60min"`
     timeout: Option<Text<Duration>>,
-    /// A missed or failed run is [made up](../configure/jobs.md#jobs-that-must-not-be-missed), and without a
-    /// successful run for this long, the job is overdue.
+    /// A missed or failed run is [made up](../configure/jobs.md#jobs-that-must-not-be-missed), and
+    /// without a successful run for this long, the job is overdue.
     ///
     /// Default: none
     max_age: Option<Text<Duration>>,
@@ -64,7 +64,8 @@ pub(crate) fn schedule(sink: &mut Sink<'_>, text: &Spanned<String>) -> Option<Sc
     None
 }
 
-/// Reads a `max_age`, and refuses one with which a job of this `schedule` would regularly be overdue.
+/// Reads a `max_age`, and refuses one with which a job of this `schedule` would regularly be
+/// overdue.
 pub(crate) fn max_age(
     sink: &mut Sink<'_>,
     text: Option<Text<Duration>>,

@@ -18,10 +18,10 @@ use crate::shared::value::{Choice, Text};
 
 pub(crate) use kodo_settings::service::ProbeKind;
 
-/// The health check (probe) of the preceding `[[service]]`. An agent or script is checked by its own
-/// `monitor` or `status` action, so only the keys for times and counts apply to it. During a start, checks
-/// begin after `before_start`. Their interval grows from 50 ms to `interval`, as a sixteenth of the time
-/// that the start has taken.
+/// The health check (probe) of the preceding `[[service]]`. An agent or script is checked by its
+/// own `monitor` or `status` action, so only the keys for times and counts apply to it. During a
+/// start, checks begin after `before_start`. Their interval grows from 50 ms to `interval`, as a
+/// sixteenth of the time that the start has taken.
 ///
 /// Change: live
 #[derive(Clone, Debug, Default, Deserialize, Documented)]
@@ -63,8 +63,8 @@ pub(crate) struct Table {
     ///
     /// Default: `2`; agents `1`
     pub(crate) fall: Option<Spanned<u8>>,
-    /// How long a service that [may be busy](sizing.md#busy-or-failed) may show no activity before it
-    /// counts as failed. With `"0s"`, every failed check counts.
+    /// How long a service that [may be busy](sizing.md#busy-or-failed) may show no activity before
+    /// it counts as failed. With `"0s"`, every failed check counts.
     ///
     /// Default: `"2min"`
     pub(crate) busy_timeout: Option<Text<Duration>>,

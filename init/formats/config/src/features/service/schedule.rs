@@ -14,7 +14,8 @@ const SHIFT: u64 = 180;
 #[derive(Clone, Debug)]
 pub struct Schedule {
     cron: Cron,
-    /// Neither its minute nor its hour begins with `*`. It then runs once, whatever the clock skips or repeats.
+    /// Neither its minute nor its hour begins with `*`. It then runs once, whatever the clock skips
+    /// or repeats.
     has_fixed_time: bool,
     zone: Option<TimeZone>,
 }
@@ -37,7 +38,8 @@ impl Schedule {
         Ok(Schedule { cron, has_fixed_time, zone: None })
     }
 
-    /// The same times in a zone. `rule` has the form of the variable TZ: `CET-1CEST,M3.5.0,M10.5.0/3`.
+    /// The same times in a zone. `rule` has the form of the variable TZ:
+    /// `CET-1CEST,M3.5.0,M10.5.0/3`.
     ///
     /// # Errors
     /// If that is not such a rule.

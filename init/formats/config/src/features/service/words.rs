@@ -17,8 +17,8 @@ use crate::shared::size::Size;
 use crate::shared::table::fields;
 use crate::shared::value::{Choice, Parse, Text};
 
-/// The settings that a `[[service]]` and a recipe share. A recipe's setting applies if the service does not
-/// have it.
+/// The settings that a `[[service]]` and a recipe share. A recipe's setting applies if the service
+/// does not have it.
 ///
 /// Change: deploy
 #[derive(Clone, Debug, Default, Deserialize, Documented)]
@@ -27,12 +27,13 @@ pub(crate) struct Table {
     pub(crate) program: Option<Spanned<String>>,
     /// Debian packages that are reduced to the program, its libraries and `keep`: `["lighttpd"]`.
     pub(crate) debian: Option<Spanned<Vec<Text<Package>>>>,
-    /// Debian packages that are [kept whole](service-environment.md#the-root-file-system), with their
-    /// dependencies: `["php-gd"]`.
+    /// Debian packages that are [kept whole](service-environment.md#the-root-file-system), with
+    /// their dependencies: `["php-gd"]`.
     pub(crate) whole_packages: Option<Spanned<Vec<Text<Package>>>>,
     /// A container image: a file that `docker save`, `podman save` or `skopeo copy` wrote.
     pub(crate) oci: Option<Spanned<String>>,
-    /// Files of the `debian` packages to keep besides the program and its libraries; `*` is a wildcard.
+    /// Files of the `debian` packages to keep besides the program and its libraries; `*` is a
+    /// wildcard.
     pub(crate) keep: Option<Spanned<Vec<Text<Pattern>>>>,
     /// Symbolic links to create in its root file system: `{ "/usr/bin/awk" = "/usr/bin/mawk" }`.
     pub(crate) links: Option<Spanned<BTreeMap<String, Spanned<String>>>>,
@@ -48,8 +49,8 @@ pub(crate) struct Table {
     ///
     /// Default: from the recipe
     pub(crate) files_at: Option<Text<Place>>,
-    /// The directory that the service publishes; a private key below it is refused. The recipe `php` serves
-    /// this directory.
+    /// The directory that the service publishes; a private key below it is refused. The recipe
+    /// `php` serves this directory.
     ///
     /// Default: from the recipe
     pub(crate) document_root: Option<Text<Place>>,
@@ -59,8 +60,8 @@ pub(crate) struct Table {
     pub(crate) command: Option<Text<Place>>,
     /// The command's arguments, or a resource script's parameters.
     pub(crate) arguments: Option<Spanned<Vec<Spanned<String>>>>,
-    /// Appended to `arguments` to make the program test its files and exit, such as `["-t"]`. [`kodo
-    /// image`](configuration-test.md) and `kodo apply` run this test; `[]` turns it off.
+    /// Appended to `arguments` to make the program test its files and exit, such as `["-t"]`.
+    /// [`kodo image`](configuration-test.md) and `kodo apply` run this test; `[]` turns it off.
     ///
     /// Default: from the recipe
     ///
@@ -82,8 +83,8 @@ pub(crate) struct Table {
     ///
     /// Default: half of `memory`, or of the node's memory; at least `"64M"`
     pub(crate) shared_memory: Option<Text<Size>>,
-    /// Directories that are [kept on the volume](../configure/applications.md#data): `{ "/var/lib/wiki" =
-    /// "/data/wiki" }`.
+    /// Directories that are [kept on the volume](../configure/applications.md#data):
+    /// `{ "/var/lib/wiki" = "/data/wiki" }`.
     pub(crate) persistent: Option<Spanned<BTreeMap<String, Spanned<String>>>>,
     /// The user that it runs as, by name or number; never root.
     ///
@@ -97,8 +98,8 @@ pub(crate) struct Table {
     ///
     /// Change: deploy; image for a profile
     pub(crate) seccomp: Option<Spanned<String>>,
-    /// The limit for all its processes together, `writable` included. A service that exceeds it is killed
-    /// and restarted.
+    /// The limit for all its processes together, `writable` included. A service that exceeds it is
+    /// killed and restarted.
     ///
     /// Default: no limit
     ///
@@ -122,8 +123,8 @@ pub(crate) struct Table {
     ///
     /// Change: live
     pub(crate) stop_signal: Option<Text<Signal>>,
-    /// The signal that makes it reload its files: sent by `kodo reload GROUP`, and when `kodo apply` brings
-    /// new `files`.
+    /// The signal that makes it reload its files: sent by `kodo reload GROUP`, and when
+    /// `kodo apply` brings new `files`.
     ///
     /// Default: from the recipe
     ///
@@ -133,8 +134,8 @@ pub(crate) struct Table {
     ///
     /// Default: `"probe"`
     pub(crate) ready: Option<Text<Ready>>,
-    /// A program that runs in the service's root file system before each start. If it fails, the start
-    /// fails.
+    /// A program that runs in the service's root file system before each start. If it fails, the
+    /// start fails.
     pub(crate) before_start: Option<Spanned<Vec<Spanned<String>>>>,
     /// A program that runs in the service's root file system before the stop signal is sent.
     pub(crate) before_stop: Option<Spanned<Vec<Spanned<String>>>>,
@@ -203,8 +204,8 @@ impl Words {
     }
 
     /// Joins a service's settings with its recipe's. Lists and tables are merged; otherwise the
-    /// service's setting counts. Unless `keeps_check`, an own `before_start` ends the recipe's check, which
-    /// the hash of earlier releases depends on.
+    /// service's setting counts. Unless `keeps_check`, an own `before_start` ends the recipe's
+    /// check, which the hash of earlier releases depends on.
     pub(crate) fn over(self, sink: &mut Sink<'_>, base: Self, keeps_check: bool) -> Self {
         let both =
             |base: BTreeMap<_, _>, own| base.into_iter().chain::<BTreeMap<_, _>>(own).collect();

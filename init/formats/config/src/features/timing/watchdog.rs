@@ -21,8 +21,8 @@ use crate::shared::value::{Module, Text};
 /// Change: image
 #[derive(Debug, Default, Deserialize, Documented)]
 pub(crate) struct Table {
-    /// How long a node may hang before the watchdog resets it, in whole seconds. Some hardware takes
-    /// longer: `kodo status` shows the real time.
+    /// How long a node may hang before the watchdog resets it, in whole seconds. Some hardware
+    /// takes longer: `kodo status` shows the real time.
     ///
     /// Default: `"2s"`, in profile `"lab"` `"5s"`
     pub(crate) timeout: Option<Text<Duration>>,

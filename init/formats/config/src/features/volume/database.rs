@@ -1,5 +1,5 @@
-//! What the recipes for a database on a volume need of their group. The findings are warnings, because a service can
-//! override the recipe's paths, and an existing database needs no password.
+//! What the recipes for a database on a volume need of their group. The findings are warnings,
+//! because a service can override the recipe's paths, and an existing database needs no password.
 
 use toml::Spanned;
 

@@ -1,5 +1,5 @@
-//! `[[sync]]`: a directory in memory, which the other nodes of its group copy from the one that runs
-//! the group.
+//! `[[sync]]`: a directory in memory, which the other nodes of its group copy from the one that
+//! runs the group.
 
 use kodo_config_derive::Documented;
 use serde::Deserialize;
@@ -19,8 +19,8 @@ const SIZE: u64 = 64 << 20;
 /// A new holder must be able to copy all of it within the time for a start.
 const SIZES: core::ops::RangeInclusive<u64> = 1 << 20..=2 << 30;
 
-/// A directory in memory that is [copied to the other nodes](../configure/sync.md) of its group. It counts
-/// towards the limits on volumes, and is listed in the group's `members` like a volume.
+/// A directory in memory that is [copied to the other nodes](../configure/sync.md) of its group. It
+/// counts towards the limits on volumes, and is listed in the group's `members` like a volume.
 ///
 /// Change: image
 #[derive(Debug, Deserialize, Documented)]

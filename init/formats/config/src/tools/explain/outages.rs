@@ -6,7 +6,8 @@ use super::bounds::Bounds;
 use super::{routed, waits};
 use crate::cluster::{Cluster, Group, Nic};
 
-/// How long the clients of a group wait at most, apart from the time in which members stop and start.
+/// How long the clients of a group wait at most, apart from the time in which members stop and
+/// start.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Outages {
     /// Whether they do not wait at all in a planned move.

@@ -1,8 +1,8 @@
 //! Decides when a service gets its reload signal. Does no I/O, and reads no clock.
 //!
-//! HAProxy's master discards the signal until its start or its previous reload has ended, and early in
-//! its start the signal even ends it. So a signal waits until the process is ready. A health check
-//! says something about the present files only if it began well after their signal.
+//! HAProxy's master discards the signal until its start or its previous reload has ended, and early
+//! in its start the signal even ends it. So a signal waits until the process is ready. A health
+//! check says something about the present files only if it began well after their signal.
 //!
 //! Call [`Reloader::poll`] after each input, and at [`Reloader::deadline`].
 

@@ -11,7 +11,8 @@ use kodo_sys::Result;
 use super::rules::{self, TCP, UDP};
 use super::table::{Connection, Service, TEMPLATE, Table};
 
-/// Lines for one turn of the helper. For each page of them, the kernel walks its table from the start.
+/// Lines for one turn of the helper. For each page of them, the kernel walks its table from the
+/// start.
 const BATCH: usize = 256;
 
 #[derive(Debug)]

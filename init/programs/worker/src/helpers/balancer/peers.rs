@@ -37,7 +37,8 @@ pub(super) struct Peers {
     is_stale: bool,
     /// No new request is made before this time.
     quiet_until: Duration,
-    /// Since when this node has fewer connections than the active one, and that node's lowest number since.
+    /// Since when this node has fewer connections than the active one, and that node's lowest
+    /// number since.
     behind: Option<(Duration, u64)>,
     /// By node: its newest report, when that came, and its newest request that was answered here.
     known: BTreeMap<String, (Report, Duration, Option<u64>)>,

@@ -148,8 +148,8 @@ impl Rules {
                 wanted.insert(address, Destination { method, weight, limit: is_full.into() });
                 weights.insert(address, server.weight.max(1));
             }
-            // Every director must build the same table for `mh` (`ip_vs_mh.c`). That depends on the order in
-            // which the servers were added, and on each one's last weight above 0.
+            // Every director must build the same table for `mh` (`ip_vs_mh.c`). That depends on the
+            // order in which the servers were added, and on each one's last weight above 0.
             let is_hashed = balancer.schedule == "mh";
             let mut is_behind_new = false;
             // New servers come first, so that the service is never without one.
@@ -210,7 +210,8 @@ impl Rules {
                 is_for_errors: false,
             };
             wanted.extend(balancer.ports.iter().map(rule));
-            // By their mark, `schedule_icmp` finds the balancer of errors that belong to another director's flows.
+            // By their mark, `schedule_icmp` finds the balancer of errors that belong to another
+            // director's flows.
             let errors = balancer
                 .ports
                 .iter()

@@ -1,8 +1,8 @@
 //! A copy of the kernel's connection table, made from the messages of its sync daemon (version 1,
 //! `net/netfilter/ipvs/ip_vs_sync.c`), and sent to other nodes as such messages. No I/O.
 //!
-//! The daemon sends only connections with traffic, and the time to read `/proc/net/ip_vs_conn` grows
-//! with the square of its length. So a node that boots gets the table from this copy.
+//! The daemon sends only connections with traffic, and the time to read `/proc/net/ip_vs_conn`
+//! grows with the square of its length. So a node that boots gets the table from this copy.
 
 use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
@@ -16,7 +16,8 @@ use super::rules::TCP;
 /// Bytes of a message's header, and of an entry before its addresses.
 const HEADER: usize = 8;
 pub(super) const FIXED: usize = 24;
-/// Offsets in an entry (`struct ip_vs_sync_v4`). The ports are those of the client, the VIP and the server.
+/// Offsets in an entry (`struct ip_vs_sync_v4`). The ports are those of the client, the VIP and the
+/// server.
 pub(super) const IS_IPV6: usize = 0;
 pub(super) const PROTOCOL: usize = 1;
 const SIZE: usize = 2;
@@ -26,8 +27,8 @@ pub(super) const PORTS: usize = 10;
 const SERVER_PORT: usize = 14;
 pub(super) const MARK: usize = 16;
 const TIMEOUT: usize = 20;
-/// The place of a message's tag: the upper half of its first entry's flags, which the receiving kernel
-/// ignores. It would drop a message whose header has the spare field set.
+/// The place of a message's tag: the upper half of its first entry's flags, which the receiving
+/// kernel ignores. It would drop a message whose header has the spare field set.
 const TAG: usize = HEADER + 4;
 /// The kernel's own messages have the flag for connection tracking there.
 pub(super) const FIRST_TAG: u16 = 2;
@@ -317,8 +318,8 @@ impl Table {
         (listed.collect(), part.last().map(|(key, _)| *key))
     }
 
-    /// A message with the next entries of some services after `cursor`, which is moved on. `None` at
-    /// the table's end.
+    /// A message with the next entries of some services after `cursor`, which is moved on. `None`
+    /// at the table's end.
     pub(super) fn write(
         &self,
         now: u32,

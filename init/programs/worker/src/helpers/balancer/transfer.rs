@@ -1,5 +1,5 @@
-//! Sends the whole table to a node that asked for it, in parts that this node acknowledges. So a busy
-//! receiver slows the sender down, and a lost datagram is sent again. No I/O.
+//! Sends the whole table to a node that asked for it, in parts that this node acknowledges. So a
+//! busy receiver slows the sender down, and a lost datagram is sent again. No I/O.
 
 use std::time::Duration;
 

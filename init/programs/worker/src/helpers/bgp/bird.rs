@@ -1,4 +1,5 @@
-//! BIRD's process and its control socket. It is confined like a service, so it cannot change the node's routes.
+//! BIRD's process and its control socket. It is confined like a service, so it cannot change the
+//! node's routes.
 //!
 //! It outlives this helper, so that the sessions stay up until the next helper adopts it.
 

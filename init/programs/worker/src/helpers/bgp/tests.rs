@@ -1,4 +1,5 @@
-//! The generated configuration in Debian's BIRD, against another BIRD as the router; and trials of peers.
+//! The generated configuration in Debian's BIRD, against another BIRD as the router; and trials of
+//! peers.
 
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
@@ -125,7 +126,8 @@ fn peers_on_trial_are_worse_only_if_something_that_worked_fails() {
             lasts.iter().map(|last| peer([10, 0, 0, *last], 65000, Session::default())).collect(),
         )
     };
-    // The staged peers, the sessions before and during the trial, and the result. The active peers are 2 and 3.
+    // The staged peers, the sessions before and during the trial, and the result. The active peers
+    // are 2 and 3.
     for (staged, before, during, state) in [
         (&[9][..], &[2, 3][..], &[2, 3][..], Evidence::Worse),
         (&[2, 3], &[2, 3], &[3], Evidence::Worse),

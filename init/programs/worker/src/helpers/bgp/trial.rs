@@ -27,7 +27,8 @@ impl Trial {
     }
 
     /// Compares the sessions with those before the trial. They are worse if a router has lost its
-    /// session, or if the routers no longer get all VIPs. Also returns the staged ones that are down.
+    /// session, or if the routers no longer get all VIPs. Also returns the staged ones that are
+    /// down.
     pub(super) fn judge(&self, active: &Speaker, peerings: &[Peering]) -> (Evidence, Vec<Peering>) {
         let staged = peerings
             .iter()

@@ -48,7 +48,8 @@ impl Search {
         Some(self.next.saturating_sub(now))
     }
 
-    /// Searches once. `late`: all drivers were loaded some time ago. `None` if nothing was found yet.
+    /// Searches once. `late`: all drivers were loaded some time ago. `None` if nothing was found
+    /// yet.
     pub(super) fn look(&mut self, now: Duration, late: bool, index: &mut Index) -> Option<Found> {
         self.next = now + LOOK_AGAIN;
         let software = late && self.softdog;

@@ -1,4 +1,5 @@
-//! An update that an operator has announced: receives its content, and installs it for the node's trial.
+//! An update that an operator has announced: receives its content, and installs it for the node's
+//! trial.
 //!
 //! The node decides on that trial. This helper only carries out its steps, and keeps the results.
 

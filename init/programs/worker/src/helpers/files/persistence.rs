@@ -71,8 +71,8 @@ impl Persistence {
         let _ = self.jobs.send((Job::Load, device, Arc::clone(plan)));
     }
 
-    /// Stores an update with the first files, and with the second if they fit. Answered by `Event::Writing` for each piece, and
-    /// `Event::Kept`.
+    /// Stores an update with the first files, and with the second if they fit. Answered by
+    /// `Event::Writing` for each piece, and `Event::Kept`.
     pub(super) fn keep(&self, device: PathBuf, plan: &Arc<Plan>, files: [Vec<Range>; 2]) {
         let _ =
             self.jobs.send((Job::Keep { number: self.cancel(), files }, device, Arc::clone(plan)));

@@ -39,7 +39,8 @@ pub(crate) struct Delivery {
     pub(crate) previous: String,
     /// The index of its root; `None` if the service uses the root from the image.
     pub(crate) index: Option<Entry>,
-    /// The index and the files of its previous version, which are kept for a rollback while there is room.
+    /// The index and the files of its previous version, which are kept for a rollback while there
+    /// is room.
     pub(crate) spare_index: Option<Entry>,
     pub(crate) spare_listing: Option<Listing>,
     /// The new version to try. Set if the service's root, start settings or health check change,

@@ -97,8 +97,8 @@ impl Site {
         discard(&self.originals).and(discard(&self.root))
     }
 
-    /// Loads the sites that an earlier helper has saved, by their roots' names. Skips files that cannot
-    /// be decoded.
+    /// Loads the sites that an earlier helper has saved, by their roots' names. Skips files that
+    /// cannot be decoded.
     pub(super) fn all_saved(work: &Path) -> BTreeMap<String, Site> {
         let read = |path: PathBuf| {
             let site: Site = kodo_processes::channel::decode(&fs::read(&path).ok()?).ok()?;

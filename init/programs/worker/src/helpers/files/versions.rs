@@ -45,7 +45,8 @@ impl Helper {
         Ok(site)
     }
 
-    /// Removes the directories that belong neither to the image nor to an update, and are not `used`.
+    /// Removes the directories that belong neither to the image nor to an update, and are not
+    /// `used`.
     pub(super) fn remove_versions(&mut self, used: &[String]) -> Result<()> {
         let updates = self.active.iter().chain(self.offer.iter().map(|offer| &offer.update));
         let planned: Vec<_> = updates

@@ -296,7 +296,8 @@ fn answers_of_name_servers_reach_any_port_and_errors_of_real_servers_their_clien
         let resolver = socket(node, &format!("0.0.0.0:{port}"));
         arrives(&name_server, &arrives(&resolver, "10.1.0.9:53", &name_server), &resolver);
     }
-    // "Fragmentation needed" for a segment from 192.168.0.2:9 to 10.1.0.21:80. Its checksum is left out.
+    // "Fragmentation needed" for a segment from 192.168.0.2:9 to 10.1.0.21:80. Its checksum is left
+    // out.
     let error = [
         [3, 4, 0, 0, 0, 0, 5, 0],
         [0x45, 0, 0, 40, 0, 0, 0, 0],

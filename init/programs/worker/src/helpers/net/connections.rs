@@ -1,4 +1,5 @@
-//! Waits for TCP connections, and resets them. Many sockets take seconds, so each task has a thread.
+//! Waits for TCP connections, and resets them. Many sockets take seconds, so each task has a
+//! thread.
 
 use std::net::{IpAddr, SocketAddr};
 use std::time::Duration;

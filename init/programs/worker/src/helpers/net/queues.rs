@@ -1,8 +1,8 @@
 //! Sizes a NIC's queues, and decides which processors handle them.
 //!
-//! The kernel handles received packets before any process, so a flood takes all of a processor, at any
-//! priority of PID 1. With several processors, those of a LAN stay away from the reserved one. Where that
-//! is impossible or wasteful, they are handled in threads, which PID 1 preempts.
+//! The kernel handles received packets before any process, so a flood takes all of a processor, at
+//! any priority of PID 1. With several processors, those of a LAN stay away from the reserved one.
+//! Where that is impossible or wasteful, they are handled in threads, which PID 1 preempts.
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -22,8 +22,9 @@ const RING: u32 = 2048;
 /// The rings of one NIC take at most this part of the memory. Each entry has a page.
 const MEMORY_SHARE: u64 = 64;
 const PAGE: u64 = 4096;
-/// Gives the receiving threads three quarters of a processor that they share with services. With half
-/// of it, ping replies wait in a full ring. With more, a flood would starve the API and replication.
+/// Gives the receiving threads three quarters of a processor that they share with services. With
+/// half of it, ping replies wait in a full ring. With more, a flood would starve the API and
+/// replication.
 const THREADS_NICE: i32 = -5;
 
 fn sysfs_path(nic: &str, path: &str) -> PathBuf {

@@ -1,5 +1,5 @@
-//! Tests of the net helper in networks of their own: its answers, and the frames on a cable. The lab
-//! tests bonds and VLANs, on the kernel that ships.
+//! Tests of the net helper in networks of their own: its answers, and the frames on a cable. The
+//! lab tests bonds and VLANs, on the kernel that ships.
 
 use std::net::{IpAddr, UdpSocket};
 use std::os::fd::OwnedFd;

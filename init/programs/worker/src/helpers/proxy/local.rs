@@ -14,7 +14,8 @@ use kodo_sys::Result;
 
 use crate::helpers::replace;
 
-/// Time for a reload. It doubles with each attempt: HAProxy ignores the signal during another reload.
+/// Time for a reload. It doubles with each attempt: HAProxy ignores the signal during another
+/// reload.
 const RELOAD: Duration = Duration::from_secs(4);
 /// Attempts for the same files. Each counts against the life of old workers.
 const ATTEMPTS: u32 = 4;
@@ -80,7 +81,8 @@ impl Local {
         if self.written.as_ref() == Some(&new) {
             return Ok(());
         }
-        // The master process keeps its environment through a reload, so each variable stays in the file.
+        // The master process keeps its environment through a reload, so each variable stays in the
+        // file.
         let old = fs::read_to_string(directory.join(LOCAL_CONFIGURATION))?;
         let words = old
             .lines()

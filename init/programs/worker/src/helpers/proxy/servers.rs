@@ -1,8 +1,8 @@
 //! Follows the servers of one HAProxy through its master's command socket: drains them, saves their
 //! states for the next worker, and ends the connections to a route's former server.
 //!
-//! HAProxy ends most of those connections itself. But a worker from before a reload checks no server
-//! any more, and nothing happens when one backup server takes over from another.
+//! HAProxy ends most of those connections itself. But a worker from before a reload checks no
+//! server any more, and nothing happens when one backup server takes over from another.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
@@ -27,7 +27,8 @@ const USUAL: Duration = Duration::from_secs(1);
 const CLOSE: Duration = Duration::from_millis(100);
 /// The prefix of a command for the newest worker.
 const NEWEST: &str = "@1";
-/// The columns of `show servers state` that are saved. Later ones would override a changed health check.
+/// The columns of `show servers state` that are saved. Later ones would override a changed health
+/// check.
 const SAVED: usize = 20;
 /// The column of the last health check, and its value before the first one.
 const CHECK: usize = 10;
@@ -110,9 +111,10 @@ impl Master {
         Ok(routes.into_values().fold(Unserved::default(), Unserved::and))
     }
 
-    /// Drains or resumes each server of the newest worker, as the marks demand, and suspends the health
-    /// check of a route's only server while its clients wait for its restart. Returns the content of the state file for
-    /// the next worker, which has the servers that are checked and not drained.
+    /// Drains or resumes each server of the newest worker, as the marks demand, and suspends the
+    /// health check of a route's only server while its clients wait for its restart. Returns the
+    /// content of the state file for the next worker, which has the servers that are checked and
+    /// not drained.
     fn apply_drains(&self, instance: &Instance, situation: &Situation) -> Result<String> {
         let Situation { marks, deferred, .. } = situation;
         let answer = self.ask(&format!("{NEWEST} show servers state"))?;

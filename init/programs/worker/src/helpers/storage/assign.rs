@@ -1,7 +1,7 @@
 //! Gives a volume a new partition: all of a blank disk, or free space on the boot disk.
 //!
-//! The volume helper finds it by its name. A partition that the volume had before is renamed first, so
-//! after a power loss at most one has that name.
+//! The volume helper finds it by its name. A partition that the volume had before is renamed first,
+//! so after a power loss at most one has that name.
 
 use std::ops::Range;
 use std::sync::mpsc;

@@ -1,8 +1,8 @@
 //! Makes the partitions of volumes with the key `boot_disk`.
 //!
-//! A boot disk gets a volume's partition only once. Otherwise two nodes whose data disks are missing
-//! would make new replicas, and serve an empty volume. So while a replica is on another disk, the boot
-//! disk has a retired partition in its place, however small.
+//! A boot disk gets a volume's partition only once. Otherwise two nodes whose data disks are
+//! missing would make new replicas, and serve an empty volume. So while a replica is on another
+//! disk, the boot disk has a retired partition in its place, however small.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

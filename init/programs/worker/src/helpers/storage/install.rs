@@ -1,7 +1,7 @@
 //! Writes the `kodo.img` that an operator sends to a disk, piece by piece.
 //!
-//! Until the last step the disk has no boot loader, and a table with only the partitions that it keeps.
-//! So an installation that is abandoned needs no cleanup, and can be repeated.
+//! Until the last step the disk has no boot loader, and a table with only the partitions that it
+//! keeps. So an installation that is abandoned needs no cleanup, and can be repeated.
 
 use std::io::ErrorKind;
 
@@ -14,8 +14,8 @@ use kodo_settings::disks::{Refusal, Step};
 use super::{Outcome, erase};
 use crate::helpers::whole_disk::WholeDisk;
 
-/// The tables for the image that begins with `head`, and the starts of the partitions that are kept.
-/// These are the `data` partitions, and those that were added to an earlier image.
+/// The tables for the image that begins with `head`, and the starts of the partitions that are
+/// kept. These are the `data` partitions, and those that were added to an earlier image.
 pub(super) fn plan(disk: &WholeDisk, head: &[u8], data: &[String]) -> Outcome<(Tables, Vec<u64>)> {
     let read_at = |offset: u64, length: u64| {
         let range = usize::try_from(offset).ok().zip(usize::try_from(length).ok());

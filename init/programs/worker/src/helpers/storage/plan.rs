@@ -1,5 +1,5 @@
-//! Decides from the list of disks what a command would destroy, or why it must not. The volumes then
-//! judge their own partitions: see `losses` in [`Planned`].
+//! Decides from the list of disks what a command would destroy, or why it must not. The volumes
+//! then judge their own partitions: see `losses` in [`Planned`].
 
 use kodo_api::{DiskContent, DiskPartition, NodeDisk};
 use kodo_node::io::VolumeId;
@@ -103,8 +103,8 @@ impl<'a> Target<'a> {
         planned
     }
 
-    /// For a new partition of this volume. Its others are retired, and those on this disk are dropped.
-    /// `size` is the largest that any node reports for it.
+    /// For a new partition of this volume. Its others are retired, and those on this disk are
+    /// dropped. `size` is the largest that any node reports for it.
     pub(super) fn assign(&self, volume: &VolumeSetup, name: &str, size: u64) -> Outcome<Planned> {
         let serial = &self.disk.serial;
         let mut planned = self.keeping(|it| it.name != name && it.name != retired(name));

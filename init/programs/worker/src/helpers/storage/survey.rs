@@ -166,7 +166,8 @@ impl Helper {
             [&arguments[..], device.starts_with("/dev/sd").then_some("--smart=on").as_slice()]
                 .concat();
         let mut smart = Vec::new();
-        // Without output the disk's health is unknown. The exit status repeats what the output says.
+        // Without output the disk's health is unknown. The exit status repeats what the output
+        // says.
         if let Ok((mut child, output)) = tools::follow(SMARTCTL, &arguments) {
             let _ = output.take(SMART_BYTES).read_to_end(&mut smart);
             let _ = child.wait();

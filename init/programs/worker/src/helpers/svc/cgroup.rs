@@ -16,8 +16,8 @@ use kodo_sys::{Result, processors};
 use super::share::Supply;
 use crate::helpers::children;
 
-/// Bytes that services leave to PID 1, its helpers and the kernel. On a large machine it is a part of the memory,
-/// because the kernel's tables and the NICs' rings grow with it.
+/// Bytes that services leave to PID 1, its helpers and the kernel. On a large machine it is a part
+/// of the memory, because the kernel's tables and the NICs' rings grow with it.
 const RESERVE: u64 = 96 << 20;
 const RESERVED_PART: u64 = 16;
 /// A service's `pids` applies for so many processors, because servers start workers for each.
@@ -186,8 +186,8 @@ impl Cgroup {
         limit(&self.path, "cpu.max", format_args!("{} {CPU_PERIOD}", most(quota)))
     }
 
-    /// With `near_nic`, restricts the cgroup to the processors of the NUMA node of the first LAN's NIC.
-    /// Otherwise, or on a machine with one NUMA node, allows all processors.
+    /// With `near_nic`, restricts the cgroup to the processors of the NUMA node of the first LAN's
+    /// NIC. Otherwise, or on a machine with one NUMA node, allows all processors.
     pub(super) fn set_cpuset(&self, near_nic: bool) -> Result<()> {
         let near = near_nic
             .then(|| processors::near(&first_lan_nic(Path::new("/sys/class/net"))?))

@@ -1,8 +1,8 @@
 //! Tells a busy service from a failed one, by two samples of its cgroup and its sockets.
 //!
-//! Data that the program writes to a client proves that it works, and so does an upload that it takes.
-//! Reading a request proves nothing: a deadlocked server may still read each one. Nor does data on the
-//! wire: the kernel goes on sending and receiving for a stopped process.
+//! Data that the program writes to a client proves that it works, and so does an upload that it
+//! takes. Reading a request proves nothing: a deadlocked server may still read each one. Nor does
+//! data on the wire: the kernel goes on sending and receiving for a stopped process.
 
 use std::net::{IpAddr, Ipv4Addr};
 use std::path::Path;
@@ -43,7 +43,8 @@ pub(super) struct Sample {
     pub(super) threads: Vec<Doing>,
     /// Its clients' connections, by their cookies.
     connections: Vec<Socket>,
-    /// The node's count of sent datagrams, if the service has a UDP port. The kernel has none for a socket.
+    /// The node's count of sent datagrams, if the service has a UDP port. The kernel has none for a
+    /// socket.
     datagrams: Option<u64>,
 }
 
@@ -178,8 +179,9 @@ fn traffic(before: &Sample, after: &Sample) -> Traffic {
     count
 }
 
-/// Whether a service whose workers were all taken has since let clients go, and accepted others in their place.
-/// That may be the only trace of its answers, because a proxy resets each connection that it has finished with.
+/// Whether a service whose workers were all taken has since let clients go, and accepted others in
+/// their place. That may be the only trace of its answers, because a proxy resets each connection
+/// that it has finished with.
 pub(super) fn has_moved_on(before: &Sample, after: &Sample) -> bool {
     let is_held = |socket: &&Socket| socket.user.is_some();
     let has_queue = |sample: &Sample| {
@@ -233,7 +235,8 @@ pub(super) fn judge(
         // Closing thousands of connections takes seconds.
         _ if count.closed >= CROWD => full,
         _ if running.max(started) >= CROWD as usize && fruitless < CROWD_SPIN => Finding::Starved,
-        // What it writes to a client that has given up leaves no trace, but the end of the connection does.
+        // What it writes to a client that has given up leaves no trace, but the end of the
+        // connection does.
         _ if is_busy && count.closed > 0 => full,
         _ if is_busy && has_moved_on(before, after) => serving,
         _ if is_busy => Finding::Spinning,

@@ -1,7 +1,7 @@
 //! A thread that examines services, and measures how near they are to their limits.
 //!
-//! Reading thousands of sockets takes long, so it has normal priority, and no start or kill waits for
-//! it.
+//! Reading thousands of sockets takes long, so it has normal priority, and no start or kill waits
+//! for it.
 
 use std::fs;
 use std::path::PathBuf;

@@ -3,9 +3,9 @@
 //! Nodes do not coordinate jobs. A node runs a job only if it has had the service for at least
 //! [`SKEW`] at the scheduled time, so the previous node cannot have run the same job.
 //!
-//! Each job has a record of its results, which the group's volume keeps. Without a volume, the nodes only
-//! remember that it has failed. By that record, a job with a
-//! `max_age` also runs when it has missed its time or has failed.
+//! Each job has a record of its results, which the group's volume keeps. Without a volume, the
+//! nodes only remember that it has failed. By that record, a job with a `max_age` also runs when it
+//! has missed its time or has failed.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -30,8 +30,8 @@ const SKEW: Duration = Duration::from_secs(30);
 /// As in cron(8), a clock step of more than this many minutes is a correction: the schedule
 /// continues from the new time, without catching up or waiting.
 const CORRECTION: u64 = 180;
-/// The pause before a failed job is made up. It doubles with each failure, up to an hour, or to this
-/// part of a long `max_age`.
+/// The pause before a failed job is made up. It doubles with each failure, up to an hour, or to
+/// this part of a long `max_age`.
 const RETRY: Duration = Duration::from_secs(60);
 const PART: u32 = 24;
 
@@ -125,7 +125,8 @@ impl Jobs {
         self.all.is_empty()
     }
 
-    /// Takes the records that a volume has. Jobs that they show as failed are made up without a pause.
+    /// Takes the records that a volume has. Jobs that they show as failed are made up without a
+    /// pause.
     pub(super) fn load(&mut self, volume: &str, mut records: JobRecords) {
         for entry in self.all.iter_mut().filter(|entry| entry.volume.as_deref() == Some(volume)) {
             entry.set_record(records.remove(&entry.title));
@@ -164,8 +165,8 @@ impl Jobs {
 }
 
 impl Helper {
-    /// Replaces the scheduled jobs with those of `services`. Jobs that stay keep their state, and the
-    /// faults of the others are cleared.
+    /// Replaces the scheduled jobs with those of `services`. Jobs that stay keep their state, and
+    /// the faults of the others are cleared.
     pub(super) fn set_jobs(&mut self, services: &[Option<ServiceSetup>]) -> Result<()> {
         self.jobs.advance(clock::boottime(), time_of_day::now());
         let mut old = std::mem::take(&mut self.jobs.all);
@@ -195,7 +196,8 @@ impl Helper {
         old.iter_mut().flat_map(|entry| entry.news(false, 0)).try_for_each(|it| self.pid1.send(&it))
     }
 
-    /// Records whether this node runs the jobs of `service`. If not, cancels the service's due jobs.
+    /// Records whether this node runs the jobs of `service`. If not, cancels the service's due
+    /// jobs.
     pub(super) fn move_jobs(&mut self, service: ServiceId, is_here: bool) {
         if is_here {
             self.jobs.arrivals.entry(service.0).or_insert_with(clock::boottime);
@@ -254,7 +256,8 @@ impl Helper {
     }
 
     /// Records when a successful run of the selected jobs of `service` began, or why a run has
-    /// failed. A run that the node has killed is only logged if the service has left, or if it is made up.
+    /// failed. A run that the node has killed is only logged if the service has left, or if it is
+    /// made up.
     pub(super) fn record_job(
         &mut self,
         service: ServiceId,
@@ -291,8 +294,8 @@ impl Helper {
         Ok(())
     }
 
-    /// Gives new jobs a record, and reports what has changed: problems to PID 1, and the list of jobs
-    /// to the admin process.
+    /// Gives new jobs a record, and reports what has changed: problems to PID 1, and the list of
+    /// jobs to the admin process.
     pub(super) fn report_jobs(&mut self) -> Result<()> {
         let time = time_of_day::now().as_secs();
         let mut list = Vec::new();

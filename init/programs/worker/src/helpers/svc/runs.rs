@@ -1,4 +1,5 @@
-//! Commands that run once in a service's root: those of operators, scheduled jobs and check commands.
+//! Commands that run once in a service's root: those of operators, scheduled jobs and check
+//! commands.
 //!
 //! The runs of a service share a cgroup that is separate from the service's, but has the same
 //! limits. So they do not count as the service's load, and the service survives if they run out of
@@ -181,8 +182,8 @@ impl Helper {
         is_present.then(|| setup.clone()).ok_or_else(absent)
     }
 
-    /// Starts `command` in the root of `setup`, in the service's cgroup for runs. `variables` are added
-    /// to its environment.
+    /// Starts `command` in the root of `setup`, in the service's cgroup for runs. `variables` are
+    /// added to its environment.
     pub(super) fn spawn_run(
         &mut self,
         id: ServiceId,

@@ -1,7 +1,7 @@
 //! One service: a cgroup and its main process.
 //!
-//! A service with an OCF agent is controlled over a channel ([`AgentChannel`]). A service with hooks for
-//! its role has a socket pair in each run: its own end and the hooks' end are descriptor
+//! A service with an OCF agent is controlled over a channel ([`AgentChannel`]). A service with
+//! hooks for its role has a socket pair in each run: its own end and the hooks' end are descriptor
 //! [`CHANNEL`] in both. Programs that do not know it need not use it.
 //!
 //! Hooks, health checks and `before_stop` programs run in the service's cgroup as its user. So a
@@ -72,7 +72,8 @@ pub(super) struct Service {
     words: Option<OwnedFd>,
     /// The programs that run beside the main process.
     companions: Vec<(Purpose, process::Child)>,
-    /// How often its processes were killed for lack of memory, and how often it reached its own limit.
+    /// How often its processes were killed for lack of memory, and how often it reached its own
+    /// limit.
     memory_events: [u64; 2],
 }
 
@@ -292,8 +293,9 @@ impl Service {
             environment.push(format!("{}={directory}", crate::start::DIRECTORY));
             directory = "/";
         }
-        // Other programs in a backup's root are an operator's own. They take no lease, so their locks in
-        // the repository must not have the host name whose locks the backup program removes.
+        // Other programs in a backup's root are an operator's own. They take no lease, so their
+        // locks in the repository must not have the host name whose locks the backup program
+        // removes.
         let is_backup_program = arguments.iter().any(|argument| argument == PROGRAM);
         let backup = root.and_then(|root| root.backup.as_ref());
         let home = root.map(|root| Root {

@@ -25,8 +25,8 @@ pub(super) struct Supply {
     pub(super) processors: u64,
 }
 
-/// A service's limits, and its weight in the division of the memory that no limit takes. The weight is
-/// zero if the service never runs on this node.
+/// A service's limits, and its weight in the division of the memory that no limit takes. The weight
+/// is zero if the service never runs on this node.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Demand {
     pub(super) bounds: Bounds,

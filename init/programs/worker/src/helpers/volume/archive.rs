@@ -1,8 +1,9 @@
 //! Export, import, backup and restore of a volume's files.
 //!
-//! A [`child`] opens the operator's sealed requests, and writes ([`pack`]) or parses ([`unpack`]) the
-//! tar archive. It is confined to a [`view`] of the volume for an export, and to a directory of its own
-//! for an import. A restore is an import whose files the backup program writes there, under a [`lease`].
+//! A [`child`] opens the operator's sealed requests, and writes ([`pack`]) or parses ([`unpack`])
+//! the tar archive. It is confined to a [`view`] of the volume for an export, and to a directory of
+//! its own for an import. A restore is an import whose files the backup program writes there, under
+//! a [`lease`].
 //!
 //! This module starts the child, relays the requests, has the volume's services held down, and puts
 //! complete new files in the place of the old ones ([`staging`]). It reads no request and no file.

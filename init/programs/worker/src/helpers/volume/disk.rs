@@ -1,8 +1,8 @@
 //! What a volume's partition contains: DRBD's metadata, nothing, or the data of somebody else.
 //!
 //! DRBD keeps its metadata at the end of the partition. The last page has its flags. One of them,
-//! "peer outdated", says that this copy may serve by itself. DRBD announces a change before it is on
-//! the disk, so the flag is read from there.
+//! "peer outdated", says that this copy may serve by itself. DRBD announces a change before it is
+//! on the disk, so the flag is read from there.
 
 use std::path::Path;
 

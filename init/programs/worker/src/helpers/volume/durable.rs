@@ -1,8 +1,8 @@
 //! The directories of a volume in which a write returns only when it is on the disks.
 //!
 //! Their inodes have a flag, which new files inherit. A file that is renamed into such a directory
-//! would have neither the flag nor its data on the disk. So each directory is a mount point: the rename
-//! fails with `EXDEV`, and most programs copy the file.
+//! would have neither the flag nor its data on the disk. So each directory is a mount point: the
+//! rename fails with `EXDEV`, and most programs copy the file.
 //!
 //! All of this runs while the volume's services are down, so no path changes meanwhile.
 
@@ -62,7 +62,8 @@ pub(super) fn attach(volume: &Volume, deadline: Duration) -> Outcome {
 /// Undoes the mounts of [`attach`].
 pub(super) fn detach(volume: &Volume) -> Result<()> {
     volume.fault(Reason::VolumeUsage, None);
-    // The kernel's list needs no access to the disk, and is right after a service has renamed a parent.
+    // The kernel's list needs no access to the disk, and is right after a service has renamed a
+    // parent.
     let mounts = fs::read("/proc/self/mounts")?;
     let top = place(&volume.name);
     let mut inner = mount_points(&mounts).filter(|point| point.starts_with(&top) && *point != top);

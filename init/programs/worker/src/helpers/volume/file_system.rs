@@ -16,12 +16,13 @@ use super::{MOUNTED, Outcome, Volume, durable, format, partition};
 pub(super) const MODE: u32 = 0o1777;
 /// Time for the last users of a volume to end. The kernel may end them after their processes.
 const RELEASED: Duration = Duration::from_secs(10);
-/// The part of `start_timeout` that a check leaves, for a node that cannot undo a start resets itself.
+/// The part of `start_timeout` that a check leaves, for a node that cannot undo a start resets
+/// itself.
 const AFTER_CHECK: Duration = Duration::from_secs(10);
 /// A file system grows at its mount if the device is larger by more bytes than this.
 const SLACK: u64 = 32 << 20;
-/// Bytes that services may have written and the disks have yet to receive. An unmount waits for them.
-/// The kernel's default is a fifth of the memory.
+/// Bytes that services may have written and the disks have yet to receive. An unmount waits for
+/// them. The kernel's default is a fifth of the memory.
 const DIRTY: u64 = 256 << 20;
 const PAUSE: Duration = Duration::from_millis(50);
 
@@ -53,7 +54,8 @@ pub(crate) fn place(volume: &str) -> PathBuf {
     Path::new(MOUNTED).join(volume)
 }
 
-/// Checks and mounts a volume that this node alone may write to. Returns whether it should [`grow`].
+/// Checks and mounts a volume that this node alone may write to. Returns whether it should
+/// [`grow`].
 pub(super) fn mount(device: &Path, kind: FileSystem, volume: &Volume) -> Outcome<bool> {
     let patience = volume.start_timeout.saturating_sub(AFTER_CHECK);
     let deadline = clock::boottime() + patience;
@@ -122,7 +124,8 @@ pub(super) fn grow(device: &Path, kind: FileSystem, volume: &Volume) {
     }
 }
 
-/// Repairs what a loss of power leaves behind, and returns the first repair. XFS does that by itself.
+/// Repairs what a loss of power leaves behind, and returns the first repair. XFS does that by
+/// itself.
 fn check(device: &Path, patience: Duration) -> Outcome<Option<String>> {
     /// e2fsck has left errors, or could not work.
     const FAILED: i32 = !3;

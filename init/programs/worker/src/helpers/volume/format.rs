@@ -2,7 +2,8 @@
 //!
 //! The proof is a mark that only this module writes, and that is replicated like all data:
 //!
-//! 1. A partition that is [blank](is_blank) gets [`NEW`] in its first page, which `mkfs` overwrites.
+//! 1. A partition that is [blank](is_blank) gets [`NEW`] in its first page, which `mkfs`
+//!    overwrites.
 //! 2. While `mkfs` runs, [`UNFINISHED`] is in a page behind the end of the new file system. It is
 //!    removed before the first mount.
 //!
@@ -21,9 +22,9 @@ use super::tools::run;
 const NEW: &[u8] = b"kodo: this volume has never had a file system";
 const UNFINISHED: &[u8] = b"kodo: this volume's file system is not complete";
 
-/// Bytes at both ends that are zero in a blank partition: every file system, RAID and volume manager
-/// has its signature there. A new file system leaves so many free, because `mkfs` wipes only the last
-/// 128 KiB of its device.
+/// Bytes at both ends that are zero in a blank partition: every file system, RAID and volume
+/// manager has its signature there. A new file system leaves so many free, because `mkfs` wipes
+/// only the last 128 KiB of its device.
 const END: u64 = 1 << 20;
 /// Pages in between that are also read, at equal distances.
 const SAMPLES: u64 = 64;
@@ -132,8 +133,8 @@ pub(super) fn ensure(device: &Path, kind: FileSystem, log: impl Fn(&str)) -> Out
     }
 }
 
-/// Blocks and sectors have 4096 bytes, which suits every disk that may ever hold a replica. A discard
-/// would erase the mark.
+/// Blocks and sectors have 4096 bytes, which suits every disk that may ever hold a replica. A
+/// discard would erase the mark.
 fn mkfs(device: &Path, kind: FileSystem, size: u64) -> Outcome {
     let path = &*device.to_string_lossy();
     match kind {

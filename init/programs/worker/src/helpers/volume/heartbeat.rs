@@ -1,8 +1,8 @@
 //! Heartbeats over a partition of a shared disk.
 //!
 //! Each node writes its newest heartbeat to the page of its position, and reads the pages of the
-//! others. A page is [`MAGIC`], the frame as on a serial line, and zeros. So to PID 1 the disk is one
-//! more line: it checks every frame, and never waits for the disk.
+//! others. A page is [`MAGIC`], the frame as on a serial line, and zeros. So to PID 1 the disk is
+//! one more line: it checks every frame, and never waits for the disk.
 
 use std::convert::Infallible;
 use std::io::{Error, ErrorKind, Read as _, Write as _};

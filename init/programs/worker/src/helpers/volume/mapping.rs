@@ -15,8 +15,8 @@ use super::partition;
 
 /// The minor numbers of each volume: one for this device, and two for its snapshot.
 const DEVICES: u8 = 3;
-/// A freeze outlasts a tick of the kernel's clock, so a file that changes after it gets another ctime.
-/// The next backup skips files whose ctime is the same.
+/// A freeze outlasts a tick of the kernel's clock, so a file that changes after it gets another
+/// ctime. The next backup skips files whose ctime is the same.
 const TICK: Duration = Duration::from_millis(10);
 
 #[derive(Clone)]
@@ -100,8 +100,8 @@ impl Mapping {
         Ok(())
     }
 
-    /// Starts a snapshot whose table is loaded, while the file system is frozen. Whatever the result,
-    /// [`Mapping::end_snapshot`] must follow.
+    /// Starts a snapshot whose table is loaded, while the file system is frozen. Whatever the
+    /// result, [`Mapping::end_snapshot`] must follow.
     pub(super) fn begin_snapshot(&self, snapshot: Device, borrowed: u64) -> Result<()> {
         let mut state = self.state();
         state.has_snapshot = true;

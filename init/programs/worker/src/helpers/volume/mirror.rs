@@ -2,9 +2,10 @@
 //! engine decides who may write: see "Mirrored data" in `docs/internals/protocol.md`.
 //!
 //! [`watch`] follows the kernel's events and reports the state of the copy. [`question`] takes the
-//! kernel's questions, which wait for the engine's answer. [`operator`] carries out operators' orders.
-//! [`attachment`] gives DRBD its partition, and [`requests`] judges the storage helper's wishes for it.
-//! [`damage`] examines the replica's data. [`stall`] notices a disk that does not answer.
+//! kernel's questions, which wait for the engine's answer. [`operator`] carries out operators'
+//! orders. [`attachment`] gives DRBD its partition, and [`requests`] judges the storage helper's
+//! wishes for it. [`damage`] examines the replica's data. [`stall`] notices a disk that does not
+//! answer.
 
 mod attachment;
 mod damage;
@@ -70,7 +71,8 @@ struct State {
     /// Questions of the kernel that wait for an answer, and the number of the newest one.
     questions: Vec<Question>,
     number: u32,
-    /// The disk was detached by a read of the resync, and the events of its return have not arrived.
+    /// The disk was detached by a read of the resync, and the events of its return have not
+    /// arrived.
     reattaches: bool,
     /// The disk was detached on purpose, or has been removed.
     is_released: bool,

@@ -1,8 +1,8 @@
 //! Runs the file system's own repair, on an operator's command.
 //!
-//! It runs on the node that holds the group, while the services are held down. So the engine decides
-//! who may write, as always, and a mirrored volume replicates each change. If the group is down because
-//! its mount fails, the next start skips the mount, and repairs first.
+//! It runs on the node that holds the group, while the services are held down. So the engine
+//! decides who may write, as always, and a mirrored volume replicates each change. If the group is
+//! down because its mount fails, the next start skips the mount, and repairs first.
 
 use std::collections::VecDeque;
 use std::io::{BufRead as _, BufReader};
@@ -180,12 +180,14 @@ fn unmount(volume: &Volume, device: &Path) -> Result<(), Refusal> {
     Ok(())
 }
 
-/// Without it a service fails to start, and its group stops as after any failure. A mount makes it again.
+/// Without it a service fails to start, and its group stops as after any failure. A mount makes it
+/// again.
 fn remove_mount_point(volume: &Volume) {
     let _ = std::fs::remove_dir(file_system::place(&volume.name));
 }
 
-/// Both programs search for backup superblocks, and would write to other data on the strength of an old one.
+/// Both programs search for backup superblocks, and would write to other data on the strength of an
+/// old one.
 fn require_kind(device: &Path, kind: FileSystem) -> Result<(), Refusal> {
     let disk = Disk::open(device)?;
     match format::examine(&disk, disk.size()?)? {

@@ -201,8 +201,8 @@ impl Reservable for Reservations {
     }
 }
 
-/// Registers this node's key. A key of other software on this machine is not replaced: its reservation
-/// would pass to this node, while the other nodes of that cluster may still be serving.
+/// Registers this node's key. A key of other software on this machine is not replaced: its
+/// reservation would pass to this node, while the other nodes of that cluster may still be serving.
 fn register(disk: &impl Reservable, setup: &SharedSetup) -> Outcome {
     let ours = NodeSet::first(limits::NODES).iter().map(|node| key(setup, node));
     for old in [0].into_iter().chain(ours) {
@@ -225,7 +225,8 @@ fn seize(
     let goes_on = || wanted.load(Ordering::Relaxed).then_some(()).ok_or("its start was cancelled");
     goes_on()?;
     register(disk, setup)?;
-    // If none of the others had it, then a node of an older cluster file, or this one before its boot.
+    // If none of the others had it, then a node of an older cluster file, or this one before its
+    // boot.
     let former = NodeSet::first(limits::NODES).minus(setup.others).without(setup.own);
     for nodes in [setup.others, former, NodeSet::only(setup.own)] {
         for node in nodes.iter() {

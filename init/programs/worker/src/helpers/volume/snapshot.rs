@@ -2,7 +2,8 @@
 //!
 //! Before a block is overwritten, the kernel's snapshot target copies it to a store. The store is
 //! borrowed from the volume's free space: it needs no memory and no partition, and a crash leaves
-//! nothing behind. A snapshot whose store is full becomes unreadable, and the volume's writes go on.
+//! nothing behind. A snapshot whose store is full becomes unreadable, and the volume's writes go
+//! on.
 
 use std::io::Result;
 use std::ops::Range;

@@ -1,8 +1,8 @@
 //! The few fields of ext4 and XFS that show whether a volume has a file system.
 //!
 //! The layouts are those of `Documentation/filesystems/ext4/{super,group_descr}.rst`, and of
-//! `struct xfs_dsb` in `fs/xfs/libxfs/xfs_format.h`. Only fields that are written when the file system
-//! is created are followed, so the result is the same during writes and after a crash.
+//! `struct xfs_dsb` in `fs/xfs/libxfs/xfs_format.h`. Only fields that are written when the file
+//! system is created are followed, so the result is the same during writes and after a crash.
 
 use kodo_config::cluster::FileSystem;
 use kodo_sys::Result;
@@ -85,8 +85,8 @@ impl Superblock {
         })
     }
 
-    /// Whether the root directory is where the superblock expects it. A mounted file system rewrites
-    /// its superblock, so that alone may have survived damage to the start of the disk.
+    /// Whether the root directory is where the superblock expects it. A mounted file system
+    /// rewrites its superblock, so that alone may have survived damage to the start of the disk.
     pub(super) fn has_root(&self, disk: &Disk) -> Result<bool> {
         let offset = match self.root {
             Root::Xfs { offset } => offset,

@@ -28,7 +28,8 @@ use super::{MOUNTED, Order, Outcome, Volume, file_system};
 
 /// Time between two rounds.
 const ROUND: Duration = Duration::from_secs(1);
-/// So many failed rounds in a row are an alert. Files that change while they are copied cause fewer.
+/// So many failed rounds in a row are an alert. Files that change while they are copied cause
+/// fewer.
 const FAILURES: u32 = 15;
 /// Time for the other nodes to fetch the last changes, because this one may be about to halt.
 const HAND_OVER: Duration = Duration::from_secs(5);

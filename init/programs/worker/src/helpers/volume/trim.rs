@@ -19,7 +19,8 @@ const FIRST: Duration = Duration::from_secs(5 * 60);
 const INTERVAL: Duration = Duration::from_secs(7 * 24 * 3600);
 /// Bytes of the volume for each step. An unmount waits for at most one.
 const STEP: u64 = 256 << 20;
-/// A longer step halves the next one, this often at most. Writes wait for a standby that writes zeros.
+/// A longer step halves the next one, this often at most. Writes wait for a standby that writes
+/// zeros.
 const SLOW: Duration = Duration::from_millis(250);
 const HALVINGS: u32 = 5;
 /// Unused space on a disk with a GPT, before a first partition at 1 MiB.
@@ -86,7 +87,8 @@ pub(super) fn discards_to_zero(directory: &Path) -> bool {
         }
         bytes.fill(PATTERN);
         disk.write_bytes(PROBE.start, &bytes)?;
-        // Free space has the alignment of pages. DRBD zeroes what is not aligned as the disk demands.
+        // Free space has the alignment of pages. DRBD zeroes what is not aligned as the disk
+        // demands.
         let unit =
             number(&directory.join("queue/discard_granularity")).unwrap_or(0).max(PAGE as u64);
         let start = (PROBE.start + 1).next_multiple_of(unit);

@@ -1,4 +1,5 @@
-//! The program that drops SYNs to some ports, so that their clients wait. It is attached only meanwhile.
+//! The program that drops SYNs to some ports, so that their clients wait. It is attached only
+//! meanwhile.
 
 use super::{
     ADDRESS, ADDRESS_IPV4, DROP, Ends, FIELD, HEADER, PASS, TCP, TCP_IPV4, TCP_IPV6, Tables, field,
@@ -12,7 +13,8 @@ use crate::gate::Deferred;
 /// The offset of the EtherType in `struct __sk_buff`.
 const PROTOCOL: i16 = 16;
 
-/// Assembles it for frames that arrive for a VIP, or for those that leave through the loopback interface.
+/// Assembles it for frames that arrive for a VIP, or for those that leave through the loopback
+/// interface.
 pub(in crate::gate) fn deferral(
     hook: Hook,
     tables: Tables<'_>,

@@ -184,7 +184,8 @@ fn standby_keeps_its_data_from_an_unrelated_primary() {
 
 const PREPARE: &str = "/usr/bin/prepare-database";
 
-/// Starts the recipe `postgresql-volume` after these assignments, and waits until it accepts clients.
+/// Starts the recipe `postgresql-volume` after these assignments, and waits until it accepts
+/// clients.
 fn serve(node: &mut Node, built: &Built, variables: &str) {
     assert_eq!(node.run(&format!("{variables} {PREPARE}")).0, "0");
     node.run(&format!("{} & server=$!", built.launch.arguments.join(" ")));
@@ -238,8 +239,8 @@ fn volume_recipe_takes_an_ordinary_database() {
     assert_eq!(node.run("/usr/bin/check-database").0, "1");
 }
 
-/// The dump is of PostgreSQL 15, made by a Shift-JIS client, and goes to a new server with version 17.
-/// The clients of Debian 12 cannot back up a newer server.
+/// The dump is of PostgreSQL 15, made by a Shift-JIS client, and goes to a new server with
+/// version 17. The clients of Debian 12 cannot back up a newer server.
 #[test]
 #[ignore = "needs root and apt"]
 fn volume_recipe_restores_a_real_dump() {

@@ -2,8 +2,8 @@
 //!
 //! Turns such services into a clone: a group of their own, with the name of the first such service.
 //! The group that the file has them in then promotes that clone: it goes to a node with a healthy
-//! instance. With `requires_services = false` or a volume, it only prefers such a node. All later checks
-//! see only these two groups.
+//! instance. With `requires_services = false` or a volume, it only prefers such a node. All later
+//! checks see only these two groups.
 
 use kodo_engine::config::{Failback, HealthRule};
 use kodo_engine::limits;

@@ -1,4 +1,5 @@
-//! The keys of `[[node.nic]]` that work around a NIC or a switch: speed, FEC, pause frames and offloads.
+//! The keys of `[[node.nic]]` that work around a NIC or a switch: speed, FEC, pause frames and
+//! offloads.
 
 use core::ops::RangeInclusive;
 

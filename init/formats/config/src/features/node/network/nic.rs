@@ -23,25 +23,26 @@ const VLANS: RangeInclusive<u16> = 1..=4094;
 const MTUS: RangeInclusive<u16> = kodo_netstack::limits::MTU..=9216;
 const RINGS: RangeInclusive<u16> = 64..=32_768;
 
-/// A network port of the preceding `[[node]]`: a NIC, a bond, or a VLAN on either. Exactly one of `mac`,
-/// `pci`, `order` and `bond` identifies it. Ports on the same NIC or bond repeat that key, and differ in
-/// `vlan`. Each node's first `"lan"` port is on LAN 1, its second on LAN 2, and so on.
+/// A network port of the preceding `[[node]]`: a NIC, a bond, or a VLAN on either. Exactly one of
+/// `mac`, `pci`, `order` and `bond` identifies it. Ports on the same NIC or bond repeat that key,
+/// and differ in `vlan`. Each node's first `"lan"` port is on LAN 1, its second on LAN 2, and so
+/// on.
 ///
 /// Change: image
 #[derive(Debug, Deserialize, Documented)]
 pub(crate) struct Table {
-    /// `"lan"` for clients, addresses and operators, `"crossover"` for a cable between nodes; heartbeats
-    /// use both. `"management"` for operators and BMCs only.
+    /// `"lan"` for clients, addresses and operators, `"crossover"` for a cable between nodes;
+    /// heartbeats use both. `"management"` for operators and BMCs only.
     pub(crate) role: Text<NicRole>,
     /// Its MAC address.
     pub(crate) mac: Option<Text<Mac>>,
     /// Its PCI address: `"0000:03:00.0"`.
     pub(crate) pci: Option<Text<PciAddress>>,
-    /// 1 for the first NIC that the kernel finds, 2 for the second; only for labs, because a new NIC or
-    /// kernel may change the order.
+    /// 1 for the first NIC that the kernel finds, 2 for the second; only for labs, because a new
+    /// NIC or kernel may change the order.
     pub(crate) order: Option<Spanned<u8>>,
-    /// The MAC or PCI addresses of two or more NICs that work as one link. The bond has the MAC address of
-    /// its first NIC.
+    /// The MAC or PCI addresses of two or more NICs that work as one link. The bond has the MAC
+    /// address of its first NIC.
     pub(crate) bond: Option<Spanned<Vec<Text<NicId>>>>,
     /// `"active-backup"` or `"802.3ad"` (LACP).
     ///
@@ -55,8 +56,8 @@ pub(crate) struct Table {
     ///
     /// Default: `1500`
     pub(crate) mtu: Option<Spanned<u16>>,
-    /// The number of entries in each receive ring, from 64 to 32768. If several VLANs share a NIC, the
-    /// largest of their values applies. A size that the NIC refuses is logged.
+    /// The number of entries in each receive ring, from 64 to 32768. If several VLANs share a NIC,
+    /// the largest of their values applies. A size that the NIC refuses is logged.
     ///
     /// Default: [up to 2048](sizing.md#processors-and-nics)
     pub(crate) rx_ring: Option<Spanned<u16>>,
@@ -83,20 +84,21 @@ pub(crate) struct Table {
     /// Offloads to turn off, as `ethtool -K` names them: `["tso", "gro"]`. The others are rx and tx
     /// (checksums), sg, gso, lro, rxvlan and txvlan.
     pub(crate) disable_offloads: Option<Vec<Spanned<String>>>,
-    /// For `"802.3ad"`. With `"layer3+4"`, the connections between two hosts are spread over all NICs of
-    /// the bond. The setting applies to all VLANs of the bond.
+    /// For `"802.3ad"`. With `"layer3+4"`, the connections between two hosts are spread over all
+    /// NICs of the bond. The setting applies to all VLANs of the bond.
     ///
     /// Default: `"layer2+3"`
     pub(crate) bond_hash: Option<Text<BondHash>>,
-    /// Up to 4 addresses with prefix length: `["192.168.0.18/24", "fd00::18/64"]`. One management port may
-    /// use `"dhcp"`.
+    /// Up to 4 addresses with prefix length: `["192.168.0.18/24", "fd00::18/64"]`. One management
+    /// port may use `"dhcp"`.
     pub(crate) address: Option<Spanned<OneOrList<Dhcp, Cidr>>>,
-    /// Default gateways: `["192.168.0.1"]`. If several ports have one, the first port with carrier is used.
+    /// Default gateways: `["192.168.0.1"]`. If several ports have one, the first port with carrier
+    /// is used.
     pub(crate) gateway: Option<Vec<Text<IpAddr>>>,
     /// Up to 16 static routes: `["10.8.0.0/16 via 192.168.0.2"]`.
     pub(crate) routes: Option<Vec<Text<Route>>>,
-    /// `"udp"` for a network that passes only IP or has routers; `"none"`. A LAN port defaults to `"none"`
-    /// if an earlier port of the same NIC or bond carries heartbeats.
+    /// `"udp"` for a network that passes only IP or has routers; `"none"`. A LAN port defaults to
+    /// `"none"` if an earlier port of the same NIC or bond carries heartbeats.
     ///
     /// Default: `"ethernet"`
     pub(crate) heartbeat: Option<Text<Transport>>,

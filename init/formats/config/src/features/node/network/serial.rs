@@ -17,7 +17,8 @@ use crate::shared::value::{Name, Text};
 const BAUDS: [u32; 10] =
     [9_600, 19_200, 38_400, 57_600, 115_200, 230_400, 460_800, 921_600, 1_000_000, 1_500_000];
 
-/// A serial link (null-modem cable) to another node. `kodo cable DEVICE` on a laptop tests the cable.
+/// A serial link (null-modem cable) to another node. `kodo cable DEVICE` on a laptop tests the
+/// cable.
 ///
 /// Change: image
 #[derive(Debug, Deserialize, Documented)]

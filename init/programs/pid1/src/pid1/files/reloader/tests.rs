@@ -1,5 +1,5 @@
-//! Generated schedules of new files and restarts, with a service that treats its signal as HAProxy does,
-//! and with a helper that answers late.
+//! Generated schedules of new files and restarts, with a service that treats its signal as HAProxy
+//! does, and with a helper that answers late.
 
 use super::*;
 

@@ -219,7 +219,8 @@ fn reload_keeps_states_and_drains_and_a_drain_needs_none() {
     let kept = site.client(1);
     site.marks = site.instance.servers.iter().take(1).map(|server| server.mark()).collect();
     site.fail(&[2], "MDU");
-    // The new worker spreads its first checks over an hour, so only the saved state can say that the server is down.
+    // The new worker spreads its first checks over an hour, so only the saved state can say that
+    // the server is down.
     let path = site.home.path().join("haproxy.cfg");
     fs::write(&path, fs::read_to_string(&path).unwrap().replace("inter 100ms", "inter 1h"))
         .unwrap();

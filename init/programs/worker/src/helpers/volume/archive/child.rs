@@ -1,7 +1,7 @@
 //! The process of one export or import. It opens the operator's requests and seals the answers.
 //!
-//! Its root has a view of the volume, which it can only read, or is the workplace of an import. A second
-//! thread does the work on the disk, so that each request is answered in time.
+//! Its root has a view of the volume, which it can only read, or is the workplace of an import. A
+//! second thread does the work on the disk, so that each request is answered in time.
 
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Cursor, ErrorKind, Read, Write};

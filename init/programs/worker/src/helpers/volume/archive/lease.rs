@@ -20,7 +20,8 @@ use crate::helpers::volume::own_files::OwnFiles;
 use crate::helpers::volume::snapshot::Snapshot;
 use crate::helpers::volume::{Outcome, Volume, file_system, job_records};
 
-/// The node's own file with the ids of the volume's series of backups, one a line. Repositories may differ in theirs.
+/// The node's own file with the ids of the volume's series of backups, one a line. Repositories may
+/// differ in theirs.
 const SERIES: &str = "series-1";
 
 /// What the current run has.

@@ -1,7 +1,7 @@
 //! The steps that put imported or restored files in the place of a volume's own.
 //!
-//! The name of the directory with the new files records the progress, so that the next mount can finish
-//! after a failure at any point:
+//! The name of the directory with the new files records the progress, so that the next mount can
+//! finish after a failure at any point:
 //!
 //! | name | meaning |
 //! | --- | --- |
@@ -12,8 +12,8 @@
 //!
 //! At last `old` moves to `work`, where everything may be removed.
 //!
-//! Without room for both, the old files are erased first. The file `erased` lists them until they are
-//! replaced, and keeps the services down.
+//! Without room for both, the old files are erased first. The file `erased` lists them until they
+//! are replaced, and keeps the services down.
 
 use std::fs::{self, File};
 use std::io::{Error, ErrorKind, Result};
@@ -44,7 +44,8 @@ impl Staging {
         Ok(staging)
     }
 
-    /// The directory to which the process of an import is confined. The path is valid while this exists.
+    /// The directory to which the process of an import is confined. The path is valid while this
+    /// exists.
     pub(super) fn workplace(&self) -> PathBuf {
         self.own.path("work")
     }

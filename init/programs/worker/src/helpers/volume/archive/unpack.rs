@@ -1,5 +1,5 @@
-//! Unpacks a tar archive with its modes and numeric owners. An archive that would arrive incomplete is
-//! refused, because it is about to replace a volume's files.
+//! Unpacks a tar archive with its modes and numeric owners. An archive that would arrive incomplete
+//! is refused, because it is about to replace a volume's files.
 
 use std::error::Error as _;
 use std::io::{BufReader, Error, ErrorKind, Read, Result};

@@ -152,7 +152,8 @@ impl<'m> Attachment<'m> {
         let mirror = self.mirror;
         let _exclusive = mirror.connecting();
         mirror.state().is_released = true;
-        // Each fails if it is done already. If the disk stays attached, the kernel keeps its partition.
+        // Each fails if it is done already. If the disk stays attached, the kernel keeps its
+        // partition.
         let _ = mirror.drbd.disconnect(&mirror.setup);
         let _ = mirror.drbd.detach();
         self.used = None;
@@ -242,8 +243,8 @@ fn pass_over_other_data(found: &mut Vec<Partition>) {
     }
 }
 
-/// Whether a partition can be read again. No write from before its failure may be on its way, because
-/// that could land after the resync.
+/// Whether a partition can be read again. No write from before its failure may be on its way,
+/// because that could land after the resync.
 fn has_returned(partition: &Path) -> bool {
     Requests::of(partition).in_flight == 0 && metadata(partition).is_ok()
 }

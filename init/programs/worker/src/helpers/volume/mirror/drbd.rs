@@ -69,7 +69,8 @@ impl Drbd {
 
     /// Creates the device, without a disk.
     pub(super) fn add(&self) -> Result<(), String> {
-        // Without any current data, requests wait instead of failing: the disk may be attached again.
+        // Without any current data, requests wait instead of failing: the disk may be attached
+        // again.
         run(SETUP, &["new-resource", &self.name, "--on-no-data-accessible=suspend-io"])?;
         run(SETUP, &["new-minor", &self.name, &self.minor, "0"])
     }
@@ -155,7 +156,8 @@ impl Drbd {
         run(SETUP, &["invalidate", &self.minor])
     }
 
-    /// Moves the metadata to the end of a partition that has grown. The volume grows when both have.
+    /// Moves the metadata to the end of a partition that has grown. The volume grows when both
+    /// have.
     pub(super) fn resize(&self) -> Result<(), String> {
         run(SETUP, &["resize", &self.minor])
     }

@@ -90,8 +90,8 @@ impl Mirror {
         }
     }
 
-    /// DRBD resizes only while one replica is the primary. Nothing is mounted, so nothing is written;
-    /// the file system grows at its next mount.
+    /// DRBD resizes only while one replica is the primary. Nothing is mounted, so nothing is
+    /// written; the file system grows at its next mount.
     fn grow_unused(&self) -> Outcome {
         self.state().declines = true;
         let grown = self.drbd.promote().and_then(|()| {

@@ -1,4 +1,5 @@
-//! Replies to the storage helper: whether a partition may be destroyed, and whether a repair may begin.
+//! Replies to the storage helper: whether a partition may be destroyed, and whether a repair may
+//! begin.
 
 use kodo_node::io::CopyState;
 use kodo_processes::storage::{Loss, Question};
@@ -47,8 +48,8 @@ impl Mirror {
         }
     }
 
-    /// Two replicas in sync could each be given up at the same moment, on the strength of the other.
-    /// A primary is never given up.
+    /// Two replicas in sync could each be given up at the same moment, on the strength of the
+    /// other. A primary is never given up.
     fn require_primary_peer(&self) -> Result<(), Refusal> {
         if self.state().copy == CopyState::Synced && !status::read(self.volume.id.0).peer_is_primary
         {

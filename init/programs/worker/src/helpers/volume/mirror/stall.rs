@@ -97,7 +97,8 @@ impl Mirror {
     /// that examines the disk first would wait for ever.
     fn give_up_disk(&self) {
         let link = status::read(self.volume.id.0);
-        // A primary would go on writing without asking. It ends the connection itself, and then asks.
+        // A primary would go on writing without asking. It ends the connection itself, and then
+        // asks.
         let has_writer = link.connected && link.peer_is_primary;
         if !link.is_diskless && !has_writer {
             // If this fails, the next reading repeats it.

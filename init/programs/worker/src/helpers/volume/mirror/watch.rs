@@ -160,9 +160,9 @@ impl Mirror {
         (!diskless).then_some(if settled { AGAIN } else { SETTLES })
     }
 
-    /// One failed read of a resync makes DRBD detach the disk, even if no file uses that sector. The
-    /// only current replica can still serve, as long as no resync reads it. A primary's requests wait
-    /// meanwhile.
+    /// One failed read of a resync makes DRBD detach the disk, even if no file uses that sector.
+    /// The only current replica can still serve, as long as no resync reads it. A primary's
+    /// requests wait meanwhile.
     fn stop_resync(&self, partition: &Path) {
         let _exclusive = self.connecting();
         self.state().facts.problem = Some(Problem::Unreadable);
