@@ -13,13 +13,14 @@ mod model;
 mod read;
 mod write;
 
-use model::draft::{Draft, Place, Weight};
+use crate::model::note::{Place, Weight};
+use model::draft::Draft;
 use read::format::Format;
 use read::tree::Disk;
 use read::{File, Recognised, hacf, read, text};
 
+pub use crate::model::note::{Fault, Note};
 pub use model::Source;
-pub use model::draft::{Fault, Note};
 pub use read::TEXT_MAX;
 pub use read::site::haproxy::unfit_haproxy_lines;
 pub use read::tree::{Find, Found};

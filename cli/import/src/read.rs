@@ -27,7 +27,9 @@ mod value;
 use self::format::Format;
 use self::scripts::Scripts;
 use self::tree::Disk;
-use crate::model::draft::{Draft, Fault, Place, shorten};
+use crate::model::draft::Draft;
+use crate::model::names::shorten;
+use crate::model::note::{Fault, Place};
 
 /// Largest file that is read: far larger than any real one, and small enough to be harmless.
 pub const TEXT_MAX: usize = 1 << 20;

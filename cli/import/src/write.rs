@@ -32,7 +32,9 @@ pub(crate) use notes::comments;
 use refused::validate;
 
 use crate::model::agents::database;
-use crate::model::draft::{Draft, Fault, Group, Member, Note, Place, Weight};
+use crate::model::draft::Draft;
+use crate::model::group::{Group, Member};
+use crate::model::note::{Fault, Note, Place, Weight};
 
 /// The source port of the sample connections that are traced through the new cluster file.
 const CLIENT_PORT: u16 = 50_000;

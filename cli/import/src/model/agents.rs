@@ -3,9 +3,9 @@
 
 use std::net::IpAddr;
 
-use super::draft::is_made_of;
 use super::reasons::reason;
 use super::time::Time;
+use crate::model::names::{is_in, is_made_of};
 
 /// A recipe for a database on a volume.
 pub(crate) struct Database {
@@ -61,7 +61,7 @@ pub(crate) fn short(agent: &str) -> String {
 
 /// Why a resource without a recipe is not carried over. `script`: it is an init or resource script.
 pub(crate) fn no_place(agent: &str, script: bool) -> &'static str {
-    reason("agent", &short(agent)).unwrap_or(if script {
+    reason("agent", &short(agent)).map(|reason| reason.text).unwrap_or(if script {
         "no recipe runs this program: pass its script too, such as /etc/init.d/NAME, to \
              import it as a service; or add its package or container as a `[[service]]` (see \
              `kodo init --example services`)"
@@ -69,11 +69,6 @@ pub(crate) fn no_place(agent: &str, script: bool) -> &'static str {
         "no recipe runs this program: add its package or container as a `[[service]]` (see \
              `kodo init --example services`)"
     })
-}
-
-/// Whether a word is in a list of words separated by spaces.
-pub(crate) fn is_in(list: &str, word: &str) -> bool {
-    list.split(' ').any(|known| known == word)
 }
 
 /// Whether a value consists of the characters of names, numbers and paths, and is unlikely to be a

@@ -5,9 +5,9 @@ use std::net::IpAddr;
 
 use kodo_config::filter::packet::Packet;
 
-use super::balancer::Endpoint;
-use super::draft::{Draft, Place, Words};
 use super::network::Interface;
+use crate::model::note::Place;
+use crate::model::section::Words;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Behaviour {
@@ -92,52 +92,4 @@ pub(crate) struct Watch {
     pub(crate) program: Option<(&'static str, &'static str)>,
     /// Keys of `[service.probe]`.
     pub(crate) probe: Words,
-}
-
-impl Draft {
-    /// Records the balancers and proxies, with their servers, in `behaviour`. Must run before the
-    /// writer, which may drop some of them.
-    pub(crate) fn record_front_ends(&mut self) {
-        let Behaviour { listeners, servers, .. } = &mut self.behaviour;
-        let mut add = |place: &Place,
-                       was,
-                       (address, port, is_udp): (IpAddr, u16, bool),
-                       behind: Vec<(Endpoint, &Place)>| {
-            servers.extend(behind.into_iter().map(|(at, place)| Server {
-                place: place.clone(),
-                written: at.to_string(),
-                host: Host::Address(at.address),
-                port: at.port.or(Some(port)),
-                behind: Some(listeners.len()),
-            }));
-            let address = (!address.is_unspecified()).then_some(address);
-            listeners.push(Listener {
-                place: place.clone(),
-                was,
-                address,
-                ports: (port, port),
-                is_udp,
-                recipe: None,
-                is_listed: true,
-            });
-        };
-        for balancer in &self.balancers {
-            let real = balancer.servers.iter().map(|server| (server.at, &server.place));
-            let emergency = balancer.emergency.iter().map(|(at, place)| (*at, place));
-            add(
-                &balancer.place,
-                balancer.was(),
-                (balancer.address, balancer.port, balancer.udp),
-                real.chain(emergency).collect(),
-            );
-        }
-        for proxy in &self.proxies {
-            add(
-                &proxy.section.place,
-                proxy.section.was.clone(),
-                (proxy.address, proxy.port, false),
-                proxy.servers().collect(),
-            );
-        }
-    }
 }

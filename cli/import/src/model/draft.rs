@@ -1,10 +1,10 @@
 //! The content of the old files in kodo's terms, before it is written as a cluster file.
 
-mod group;
-mod names;
+pub(crate) mod balancers;
+pub(crate) mod behaviour;
+pub(crate) mod volumes;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
 use std::net::IpAddr;
 
 use super::balancer::Balancer;
@@ -15,10 +15,12 @@ use super::proxy::Proxy;
 use super::reasons::{NO_EQUIVALENT, reason};
 use super::storage::{Mirror, Resource};
 use super::time::Time;
+use crate::model::names::is_host;
+use crate::model::note::{Fault, Note, Place, Weight};
+use crate::model::section::Words;
 
-pub(crate) use group::{Failback, Group, Member, Service};
-use names::{NAME_MAX, unused};
-pub(crate) use names::{is_host, is_made_of, listed, quoted, shorten, tidy};
+use crate::model::group::{Group, Member};
+use crate::model::names::{NAME_MAX, quoted, shorten, tidy, unused};
 
 /// Limit of notes, far more than a person reads. The last one says that there were more.
 const NOTES_MAX: usize = 5_000;
@@ -33,106 +35,6 @@ const NAMES_MAX: usize = 2_048;
 const KEPT_MAX: usize = 256;
 /// Limit of constraints and firewall rules: more than a node has room for.
 const TABLES_MAX: usize = 2_048;
-
-/// The place of a directive in a file.
-#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct Place {
-    pub(crate) file: String,
-    pub(crate) line: usize,
-}
-
-impl Place {
-    pub(crate) fn new(file: &str, line: usize) -> Self {
-        Self { file: file.to_owned(), line }
-    }
-}
-
-impl fmt::Display for Place {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}:{}", self.file, self.line)
-    }
-}
-
-/// Importance of a note; the most important come first.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Weight {
-    /// A group would not survive the loss of a node.
-    NoFailover,
-    /// Packets pass that the old firewall may have dropped.
-    Opened,
-    /// An address or service is missing now, or will not work as before.
-    Lost,
-    /// A rule that had an effect in the old cluster cannot be carried over.
-    Dropped,
-    /// The files lack something, and it was guessed.
-    Guessed,
-    /// A setting has another form, or another effect.
-    Different,
-    /// A setting was not carried over, which changes nothing.
-    Unneeded,
-}
-
-/// A directive that was not carried over, or was changed.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Note {
-    pub(crate) weight: Weight,
-    pub(crate) place: Place,
-    pub(crate) what: String,
-    pub(crate) why: String,
-}
-
-impl Note {
-    /// The heading under which this note is listed. Notes of the same importance share it.
-    #[must_use]
-    pub fn heading(&self) -> &'static str {
-        match self.weight {
-            Weight::NoFailover => "What would not fail over",
-            Weight::Opened => "What the new cluster would allow beyond the old firewall",
-            Weight::Lost => "What the new cluster would no longer do",
-            Weight::Dropped => "Settings and constraints that no longer apply",
-            Weight::Guessed => "Guessed",
-            Weight::Different => "Works differently",
-            Weight::Unneeded => "Not needed",
-        }
-    }
-}
-
-impl fmt::Display for Note {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{}: {}: {}", self.place, self.what, self.why)
-    }
-}
-
-/// Why the files cannot become a cluster file.
-#[derive(Clone, Debug)]
-pub struct Fault {
-    place: Option<Place>,
-    what: String,
-    next: String,
-}
-
-impl Fault {
-    pub(crate) fn new(place: &Place, what: impl Into<String>, next: impl Into<String>) -> Self {
-        Self { place: Some(place.clone()), ..Self::of_all(what, next) }
-    }
-
-    /// A fault without a single line as its cause.
-    pub(crate) fn of_all(what: impl Into<String>, next: impl Into<String>) -> Self {
-        Self { place: None, what: what.into(), next: next.into() }
-    }
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        if let Some(place) = &self.place {
-            write!(f, "{place}: ")?;
-        }
-        write!(f, "{}; {}", self.what, self.next)
-    }
-}
-
-/// Keys of a table, with their values in TOML.
-pub(crate) type Words = Vec<(&'static str, String)>;
 
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Machine {
@@ -279,14 +181,20 @@ impl Draft {
 
     /// Reports a setting that was not carried over, or has another meaning.
     pub(crate) fn note(&mut self, place: &Place, what: &str, why: &str) {
-        self.say(super::reasons::weight(why), place, what, why);
+        self.say(Weight::Different, place, what, why);
+    }
+
+    /// Reports a setting that was not carried over, because nothing changes without it.
+    pub(crate) fn unneeded(&mut self, place: &Place, what: &str, why: &str) {
+        self.say(Weight::Unneeded, place, what, why);
     }
 
     /// Reports a value that no reader has taken, with the reason that `reasons.txt` has for its
     /// keyword. `sections` are those around it, the innermost last.
     pub(crate) fn unused(&mut self, place: &Place, what: &str, sections: &[&str], keyword: &str) {
         let find = |word| sections.iter().rev().find_map(|section| reason(section, word));
-        self.note(place, what, find(keyword).or_else(|| find("*")).unwrap_or(NO_EQUIVALENT));
+        let reason = find(keyword).or_else(|| find("*")).unwrap_or(NO_EQUIVALENT);
+        self.say(reason.weight, place, what, reason.text);
     }
 
     /// Adds a note that request logs need a `[[syslog]]` server, because nodes have no log files.
@@ -471,7 +379,8 @@ impl Draft {
 
 #[cfg(test)]
 mod tests {
-    use super::{Draft, Place};
+    use super::Draft;
+    use crate::model::note::Place;
 
     #[test]
     fn names_that_were_equal_are_told_apart() {

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use super::draft::Place;
+use crate::model::note::Place;
 
 /// The BMC of a node.
 #[derive(Clone, Debug)]

@@ -6,7 +6,7 @@ pub(crate) mod ranges;
 pub(crate) mod rule;
 
 pub(crate) use self::rule::{Interfaces, Rule, Verdict};
-use super::draft::Place;
+use crate::model::note::Place;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Hook {

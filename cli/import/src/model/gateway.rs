@@ -2,10 +2,11 @@
 
 use kodo_config::cluster::Cidr;
 
-use super::draft::{Draft, Group, Member};
+use super::draft::Draft;
 use super::firewall::packets::Field;
 use super::firewall::{Hook, Rule, Verdict};
 use super::network::Interface;
+use crate::model::group::{Group, Member};
 
 /// Name prefixes of the interfaces of containers, virtual machines and tunnels.
 const VIRTUAL: &str = "docker br- veth virbr vnet lxc lxd cni cali flannel podman tap tun wg ppp vti ipsec zt tailscale";

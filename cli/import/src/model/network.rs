@@ -5,7 +5,8 @@ use std::net::IpAddr;
 
 use kodo_config::cluster::Cidr;
 
-use super::draft::{Note, Place, Weight, shorten};
+use crate::model::names::shorten;
+use crate::model::note::{Note, Place, Weight};
 
 /// A virtual IP address.
 #[derive(Clone, Debug)]

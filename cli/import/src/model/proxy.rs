@@ -3,8 +3,8 @@
 use std::net::IpAddr;
 
 use super::balancer::Endpoint;
-use super::draft::Place;
 use super::section::Section;
+use crate::model::note::Place;
 
 /// A listener.
 #[derive(Clone, Debug)]

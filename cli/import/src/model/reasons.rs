@@ -1,28 +1,38 @@
 //! Reasons why words of the old files have no equivalent in a cluster file, from `reasons.txt`.
 
-use super::agents::is_in;
-use super::draft::Weight;
+use crate::model::names::is_in;
+use crate::model::note::Weight;
 
 const TABLE: &str = include_str!("reasons.txt");
-pub(crate) const NO_EQUIVALENT: &str = "this setting is unknown, or has no equivalent";
+pub(crate) const NO_EQUIVALENT: Reason =
+    Reason { weight: Weight::Dropped, text: "this setting is unknown, or has no equivalent" };
 
-/// The weight of a note with this reason. Only a reason that begins with `not needed:` or
-/// `built in:` promises that nothing changes.
-pub(crate) fn weight(why: &str) -> Weight {
-    match why.split(':').next() {
-        Some("not needed" | "built in") => Weight::Unneeded,
-        _ if why == NO_EQUIVALENT || TABLE.lines().any(|line| line == why) => Weight::Dropped,
-        _ => Weight::Different,
+/// Why a setting is not imported.
+#[derive(Clone, Copy)]
+pub(crate) struct Reason {
+    pub(crate) weight: Weight,
+    pub(crate) text: &'static str,
+}
+
+impl Reason {
+    /// Parses a line of the table. Its label marks a setting whose loss changes nothing.
+    fn parse(text: &'static str) -> Reason {
+        match text.split_once(':') {
+            Some(("not needed" | "built in", _)) => Reason { weight: Weight::Unneeded, text },
+            _ => Reason { weight: Weight::Dropped, text },
+        }
     }
 }
 
 /// The reason for a word in a format or section; `None` if it is not in the table.
-pub(crate) fn reason(place: &str, word: &str) -> Option<&'static str> {
+pub(crate) fn reason(place: &str, word: &str) -> Option<Reason> {
     let mut reason = "";
     for line in TABLE.lines() {
         let words = line.strip_prefix("  ").map(|rest| rest.split_once(": "));
         match words.flatten() {
-            Some((there, words)) if there == place && is_in(words, word) => return Some(reason),
+            Some((there, words)) if there == place && is_in(words, word) => {
+                return Some(Reason::parse(reason));
+            }
             Some(_) => {}
             None => reason = line,
         }

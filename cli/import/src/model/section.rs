@@ -1,6 +1,6 @@
 //! Nested tables of the cluster file, each with its origin in the old files.
 
-use super::draft::{Place, Words};
+use crate::model::note::Place;
 
 /// A table and the tables below it, such as a `[[proxy]]` with its routes and their servers.
 #[derive(Clone, Debug, Default)]
@@ -33,3 +33,6 @@ pub(crate) fn set(keys: &mut Words, key: &'static str, value: impl Into<String>)
         None => keys.push((key, value.into())),
     }
 }
+
+/// Keys of a table, with their values in TOML.
+pub(crate) type Words = Vec<(&'static str, String)>;

@@ -4,7 +4,9 @@ use super::text;
 use super::value::Value;
 use crate::model::agents::setting;
 
-use crate::model::draft::{Draft, Place, is_made_of, shorten};
+use crate::model::draft::Draft;
+use crate::model::names::{is_made_of, shorten};
+use crate::model::note::Place;
 
 use crate::model::time::Time;
 

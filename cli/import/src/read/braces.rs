@@ -3,7 +3,8 @@
 use super::statement::Statement;
 use super::text::numbered;
 use super::value::Value;
-use crate::model::draft::{Fault, Place, shorten};
+use crate::model::names::shorten;
+use crate::model::note::{Fault, Place};
 
 /// Limit of nesting. Real files have four levels.
 const DEPTH_MAX: usize = 16;

@@ -20,9 +20,13 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::scripts::Scripts;
 use super::value::Value;
 use super::{corosync, hacf};
+use crate::model::note::Weight;
 
-use crate::model::draft::{Draft, Fault, Place, Timing, Words, quoted, tidy};
+use crate::model::draft::{Draft, Timing};
+use crate::model::names::{quoted, tidy};
+use crate::model::note::{Fault, Place};
 use crate::model::reasons::reason;
+use crate::model::section::Words;
 use crate::model::time::Time;
 pub(crate) use crm::is_statement;
 use element::Element;
@@ -215,8 +219,12 @@ fn called(node: &Element) -> String {
 impl<'a> Reader<'a> {
     /// Reports an element with all that is in it.
     fn note(&mut self, node: &Element, why: &str) {
+        self.report(Weight::Different, node, why);
+    }
+
+    fn report(&mut self, weight: Weight, node: &Element, why: &str) {
         node.take_all();
-        self.draft.note(&node.place, &called(node), why);
+        self.draft.say(weight, &node.place, &called(node), why);
     }
 
     /// Reports a rule that had an effect in the old cluster and cannot be carried over.
@@ -261,9 +269,9 @@ impl<'a> Reader<'a> {
         self.tie(&resources, &rules);
         rules.iter().for_each(|rule| self.rule(rule));
         for section in children("configuration") {
-            let why = reason("configuration", &section.name);
-            if let (Some(first), Some(why)) = (section.children.first(), why) {
-                self.note(first, why);
+            let reason = reason("configuration", &section.name);
+            if let (Some(first), Some(reason)) = (section.children.first(), reason) {
+                self.report(reason.weight, first, reason.text);
                 section.take_all();
             }
         }

@@ -2,9 +2,10 @@
 
 use super::statement::{Statement, everywhere, report_unused};
 use super::{File, braces, text};
-use crate::model::agents::is_in;
-use crate::model::draft::{Draft, Fault, Place};
+use crate::model::draft::Draft;
+use crate::model::names::is_in;
 use crate::model::network::{Interface, Medium, NodeAddress, Traffic};
+use crate::model::note::{Fault, Place};
 
 /// Whether the line is the name of this block, in any letter case and with or without its brace.
 fn opens_block(line: &str, block: &str) -> bool {

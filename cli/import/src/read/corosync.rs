@@ -7,9 +7,10 @@ use std::net::IpAddr;
 use super::hacf::udp_port;
 use super::statement::{Statement, everywhere, named, report_unused, same};
 use super::{File, braces};
-use crate::model::agents::is_in;
-use crate::model::draft::{Draft, Fault, Place, Timing, tidy};
+use crate::model::draft::{Draft, Timing};
+use crate::model::names::{is_in, tidy};
 use crate::model::network::{Medium, NodeAddress, Traffic};
+use crate::model::note::{Fault, Place};
 use crate::model::time::Time;
 
 /// Default token timeout in milliseconds, since Corosync 3.1. It was shorter before.

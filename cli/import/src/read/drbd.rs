@@ -7,8 +7,9 @@ use super::File;
 use super::statement::{Statement, everywhere, named, report_unused, same};
 use super::text::numbered;
 use super::value::Value;
-use crate::model::agents::is_in;
-use crate::model::draft::{Draft, Fault, Place, shorten, tidy};
+use crate::model::draft::Draft;
+use crate::model::names::{is_in, shorten, tidy};
+use crate::model::note::{Fault, Place};
 use crate::model::storage::{Resource, is_path};
 
 /// The statements that may be at the top of a file.

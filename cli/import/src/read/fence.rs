@@ -4,9 +4,10 @@ use std::net::IpAddr;
 
 use super::statement::{Statement, named};
 use super::value::Value;
-use crate::model::agents::is_in;
-use crate::model::draft::{Draft, Place, is_host, is_made_of, shorten};
+use crate::model::draft::Draft;
 use crate::model::fence::Fence;
+use crate::model::names::{is_host, is_in, is_made_of, shorten};
+use crate::model::note::Place;
 
 /// Agents for IPMI. All `fence_` agents in this list are the same program.
 const IPMI: &str = "external/ipmi ipmilan fence_ipmilan fence_ipmilanplus fence_idrac fence_imm \

@@ -7,8 +7,9 @@ use std::collections::BTreeSet;
 
 use super::tree::{Disk, Tree};
 use super::{File, text};
-use crate::model::draft::{Draft, Fault, Place};
+use crate::model::draft::Draft;
 use crate::model::firewall::{Chain, Hook, Rule, Verdict};
+use crate::model::note::{Fault, Place};
 
 /// Limit of the rules in one file.
 const RULES: usize = 10_000;

@@ -4,8 +4,8 @@
 
 use super::text::numbered;
 use super::{cib, corosync, drbd, hacf, haresources, ipvsadm, ldirectord, piranha, pound, scripts};
-use crate::model::agents::is_in;
-use crate::model::draft::{Fault, Place, is_host};
+use crate::model::names::{is_host, is_in};
+use crate::model::note::{Fault, Place};
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {

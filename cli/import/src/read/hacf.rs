@@ -4,9 +4,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::fence;
 use super::text::lines;
-use crate::model::agents::is_in;
-use crate::model::draft::{Draft, Failback, Fault, Place, Timing};
+use crate::model::draft::{Draft, Timing};
+use crate::model::group::Failback;
+use crate::model::names::is_in;
 use crate::model::network::{Interface, Medium, NodeAddress, Traffic};
+use crate::model::note::{Fault, Place};
 use crate::model::reasons::reason;
 use crate::model::time::Time;
 
@@ -165,10 +167,10 @@ pub(crate) fn read(draft: &mut Draft, files: &[(&str, &str)]) -> Result<Settings
                     draft.lost(&place, &word, why);
                 }
                 // Arguments of programs may contain passwords, and so may unknown lines.
-                _ => {
-                    let why = reason("ha.cf", &word).unwrap_or("unknown directive");
-                    draft.note(&place, &word, why);
-                }
+                _ => match reason("ha.cf", &word) {
+                    Some(reason) => draft.say(reason.weight, &place, &word, reason.text),
+                    None => draft.note(&place, &word, "unknown directive"),
+                },
             }
         }
         match &list {

@@ -4,13 +4,16 @@ use std::collections::BTreeMap;
 
 use super::scripts::Scripts;
 use super::text;
-use crate::model::agents::{DATABASE_START, database, is_in, no_place, recipe, setting};
-use crate::model::balancer;
-use crate::model::draft::{
-    Draft, Failback, Fault, Group, Member, Place, Service, Words, is_host, shorten,
-};
+use crate::model::agents::{DATABASE_START, database, no_place, recipe, setting};
+use crate::model::draft::volumes::Mount;
+use crate::model::draft::{Draft, balancers};
+use crate::model::group::{Failback, Group, Member, Service};
+use crate::model::names::{is_host, is_in, shorten};
 use crate::model::network::{Interface, Vip, address, is_vip};
-use crate::model::storage::{self, Mirror, Mount, Volume};
+use crate::model::note::{Fault, Place};
+use crate::model::section::Words;
+use crate::model::storage;
+use crate::model::storage::{Mirror, Volume};
 use crate::model::time::Time;
 
 /// The timeout that a start or stop gets.
@@ -112,7 +115,7 @@ fn group(
             )));
         } else if is_address {
             draft.lost(place, &shorten(word), NO_ADDRESS);
-        } else if balancer::replaces(draft, agent, place) {
+        } else if balancers::replaces(draft, agent, place) {
             continue;
         } else if storage::is_drbd(agent) {
             draft.mirror(Mirror {

@@ -1,9 +1,11 @@
 //! The output of `ipvsadm --save`: one line for each virtual service and each real server.
 
 use super::{File, text};
-use crate::model::agents::is_in;
-use crate::model::balancer::{Balancer, Endpoint, FIREWALL_MARK, Forward, Probe, Server, weight};
-use crate::model::draft::{Draft, Place, shorten};
+use crate::model::balancer::{Balancer, Endpoint, FIREWALL_MARK, Forward, Probe, Server};
+use crate::model::draft::Draft;
+use crate::model::draft::balancers::weight;
+use crate::model::names::{is_in, shorten};
+use crate::model::note::Place;
 
 use crate::model::time::Time;
 

@@ -18,7 +18,9 @@ use language::Source;
 
 use super::File;
 use super::statement::{self, Statement, named, report_unused};
-use crate::model::draft::{Draft, Fault, NODES_MAX, Place, Table, Timing, Weight, is_host};
+use crate::model::draft::{Draft, NODES_MAX, Table, Timing};
+use crate::model::names::is_host;
+use crate::model::note::{Fault, Place, Weight};
 use crate::model::time::Time;
 
 /// One node's view: the content of its file.

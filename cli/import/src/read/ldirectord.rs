@@ -6,11 +6,13 @@ use std::net::{IpAddr, Ipv4Addr};
 
 use super::assignment::{Assignment, Block};
 use super::{File, text};
-use crate::model::agents::is_in;
 use crate::model::balancer::{
-    Balancer, Endpoint, FIREWALL_MARK, Forward, Probe, SERVERS_MAX, Server, weight,
+    Balancer, Endpoint, FIREWALL_MARK, Forward, Probe, SERVERS_MAX, Server,
 };
-use crate::model::draft::{Draft, Place, shorten};
+use crate::model::draft::Draft;
+use crate::model::draft::balancers::weight;
+use crate::model::names::{is_in, shorten};
+use crate::model::note::Place;
 
 /// Settings that are global if they are not indented, even after a virtual service.
 const GLOBAL: &str = "checktimeout connecttimeout negotiatetimeout checkinterval checkcount \

@@ -4,10 +4,14 @@ use super::assignment::{Assignment, Block};
 use super::haresources::NO_ADDRESS;
 use super::{File, text};
 use crate::model::balancer::{
-    Balancer, Endpoint, FIREWALL_MARK, Forward, NO_PROGRAM, Probe, Server, port, weight,
+    Balancer, Endpoint, FIREWALL_MARK, Forward, NO_PROGRAM, Probe, Server, port,
 };
-use crate::model::draft::{Draft, Failback, Fault, Group, Member, Place, Timing, shorten};
+use crate::model::draft::balancers::weight;
+use crate::model::draft::{Draft, Timing};
+use crate::model::group::{Failback, Group, Member};
+use crate::model::names::shorten;
 use crate::model::network::{Interface, Medium, NodeAddress, Traffic, Vip, prefix};
+use crate::model::note::{Fault, Place};
 
 const FORMAT: &str = "lvs.cf";
 

@@ -15,7 +15,9 @@ use language::Directive;
 
 use super::File;
 use crate::model::balancer::{Endpoint, port};
-use crate::model::draft::{Draft, Fault, Place, listed, quoted};
+use crate::model::draft::Draft;
+use crate::model::names::{listed, quoted};
+use crate::model::note::{Fault, Place};
 use crate::model::proxy::Proxy;
 use crate::model::reasons::reason;
 use crate::model::section::{Section, set};
@@ -101,7 +103,7 @@ fn refuse<T>(line: &Directive, why: &str) -> Result<T, Refusal> {
 fn unused(draft: &mut Draft, line: &Directive) {
     let name = if line.name.starts_with("err") { "err" } else { &line.name };
     match reason("pound.cfg lost", name) {
-        Some(why) => draft.lost(&line.place, &line.shown(), why),
+        Some(reason) => draft.lost(&line.place, &line.shown(), reason.text),
         None => draft.unused(&line.place, &line.shown(), &["pound.cfg"], name),
     }
 }

@@ -3,8 +3,12 @@
 use std::collections::BTreeMap;
 
 use super::File;
-use crate::model::agents::{is_in, is_plain, is_word, needs_root};
-use crate::model::draft::{Draft, Place, Service, Weight, Words, listed, quoted, shorten};
+use crate::model::agents::{is_plain, is_word, needs_root};
+use crate::model::draft::Draft;
+use crate::model::group::Service;
+use crate::model::names::{is_in, listed, quoted, shorten};
+use crate::model::note::{Place, Weight};
+use crate::model::section::Words;
 
 /// The kind of a script.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -157,7 +161,7 @@ impl Scripts {
                 let place = Place::new(&script.path, 1);
                 let name = shorten(&name);
                 if script.text.contains("conntrackd") {
-                    draft.note(
+                    draft.unneeded(
                         &place,
                         &name,
                         "built in: the nodes replicate forwarded connections without conntrackd",

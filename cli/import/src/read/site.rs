@@ -14,7 +14,9 @@ use std::net::IpAddr;
 use super::tree::{Disk, Tree};
 use super::{File, text};
 use crate::model::behaviour::{Host, Listener, Server};
-use crate::model::draft::{Draft, Place, shorten};
+use crate::model::draft::Draft;
+use crate::model::names::shorten;
+use crate::model::note::Place;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Program {

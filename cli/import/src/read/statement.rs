@@ -2,7 +2,9 @@
 
 use super::value::Value;
 use crate::model::agents::is_secret;
-use crate::model::draft::{Draft, Place, shorten};
+use crate::model::draft::Draft;
+use crate::model::names::shorten;
+use crate::model::note::Place;
 
 /// Limit of characters of a block in its note.
 const BLOCK_MAX: usize = 4_000;

@@ -1,6 +1,6 @@
 //! Decodes files in any common encoding, and splits text into statements.
 
-use crate::model::draft::Place;
+use crate::model::note::Place;
 
 /// Text with plain line ends, from UTF-8, UTF-16 or Latin-1, with or without a byte-order mark.
 pub(crate) fn decode(bytes: &[u8]) -> String {

@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::{File, text};
 use crate::model::Source;
-use crate::model::draft::Place;
+use crate::model::note::Place;
 
 /// Lists what matches a pattern on this host, and all below each directory. It follows no link.
 pub type Find<'a> = &'a dyn Fn(&str) -> Result<Vec<(String, Found)>, String>;

@@ -5,8 +5,11 @@ use std::net::IpAddr;
 
 use super::network::Net;
 use crate::model::balancer::Forward;
-use crate::model::draft::{Draft, Group, Member, Place, quoted};
+use crate::model::draft::Draft;
+use crate::model::group::{Group, Member};
+use crate::model::names::quoted;
 use crate::model::network::Vip;
+use crate::model::note::Place;
 use crate::model::section::Section;
 
 /// Makes a group of the services' addresses, unless other files define the VIPs. In that case, a

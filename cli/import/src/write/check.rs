@@ -10,7 +10,9 @@ use kodo_config::filter::packet::{Fate, Journey, Packet, follow};
 
 use super::CLIENT_PORT;
 use crate::model::behaviour::{Behaviour, Flow, Host, Listener, Server, Watch};
-use crate::model::draft::{Draft, Member, Place, Weight};
+use crate::model::draft::Draft;
+use crate::model::group::Member;
+use crate::model::note::{Place, Weight};
 
 const TCP: u8 = 6;
 const UDP: u8 = 17;
@@ -303,7 +305,7 @@ impl Check<'_> {
                 .flat_map(|vip| &vip.interface)
                 .any(|own| own.is(interface) || own.device == interface.name);
             if has_vip {
-                self.draft.note(
+                self.draft.unneeded(
                     place,
                     &what,
                     "built in: every NIC with a VIP is tracked by carrier and `ping`",

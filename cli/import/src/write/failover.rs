@@ -5,7 +5,8 @@ use kodo_config::Cluster;
 use kodo_engine::types::{GroupId, NodeId, NodeSet};
 use kodo_simulation::{Action, Event, Future, judged};
 
-use crate::model::draft::{Draft, Weight};
+use crate::model::draft::Draft;
+use crate::model::note::Weight;
 
 pub(super) fn check(draft: &mut Draft, cluster: &Cluster) {
     let Ok(config) = kodo_simulation::config(cluster) else { return };

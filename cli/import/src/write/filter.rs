@@ -15,11 +15,13 @@ mod rules;
 use std::collections::BTreeSet;
 
 use super::network::Network;
-use crate::model::draft::{Draft, Fault, Place, Table, Weight, Words};
+use crate::model::draft::{Draft, Table};
 use crate::model::firewall::flatten::Decision;
 use crate::model::firewall::packets::{Field, Packets, TooComplex};
 use crate::model::firewall::ranges::Ranges;
 use crate::model::firewall::{Chain, Hook, Rule, Verdict};
+use crate::model::note::{Fault, Place, Weight};
+use crate::model::section::Words;
 
 struct Writer<'a> {
     draft: &'a mut Draft,

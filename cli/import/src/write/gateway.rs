@@ -8,9 +8,10 @@ use kodo_config::cluster::{Cidr, Endpoint};
 
 use super::Known;
 use super::network::Net;
-use crate::model::draft::{Draft, Member};
+use crate::model::draft::Draft;
 use crate::model::firewall::packets::Field;
 use crate::model::firewall::{Rule, Verdict};
+use crate::model::group::Member;
 use crate::model::network::{Interface, Vip};
 
 /// The name of an uplink that no rule names.

@@ -5,7 +5,9 @@ use std::fmt::Write as _;
 use kodo_node::limits::{LIST, VIP_ADDRESSES, VIP_ADDRESSES_IPV6};
 
 use super::network::number;
-use crate::model::draft::{Draft, Member, listed, quoted};
+use crate::model::draft::Draft;
+use crate::model::group::Member;
+use crate::model::names::{listed, quoted};
 use crate::model::network::Vip;
 
 /// Fewer consecutive addresses than this are easier to read one by one.

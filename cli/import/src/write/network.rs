@@ -19,8 +19,9 @@ use kodo_engine::limits::PATHS;
 use kodo_node::limits::PORTS;
 
 use super::{Known, NodeOption};
-use crate::model::draft::{Draft, Place};
+use crate::model::draft::Draft;
 use crate::model::network::{Interface, NodeAddress, Route};
+use crate::model::note::Place;
 
 pub(super) use routes::{add_routes, forward};
 pub(super) use subnet::{Net, is_unicast, number};

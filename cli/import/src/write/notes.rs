@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
-use crate::model::draft::Note;
+use crate::model::note::Note;
 
 /// Width of a comment in columns.
 const WIDTH: usize = 96;

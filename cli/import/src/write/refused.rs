@@ -5,7 +5,10 @@ use kodo_config::{Cluster, Diagnostic, FileKind, Severity};
 use super::network::Network;
 use super::render::render;
 use super::timing;
-use crate::model::draft::{Draft, Group, Member, Place, Table, Words};
+use crate::model::draft::{Draft, Table};
+use crate::model::group::{Group, Member};
+use crate::model::note::Place;
+use crate::model::section::Words;
 use crate::model::storage::Volume;
 use crate::model::time::Time;
 

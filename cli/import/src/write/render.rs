@@ -9,9 +9,10 @@ use kodo_config::secrets::hex;
 use super::network::{self, Net, Network};
 use super::{lists, timing};
 use crate::model::agents::{POSTGRESQL, database};
-use crate::model::draft::{
-    Draft, Failback, Group, Machine, Member, Service, Words, listed, quoted,
-};
+use crate::model::draft::{Draft, Machine};
+use crate::model::group::{Failback, Group, Member, Service};
+use crate::model::names::{listed, quoted};
+use crate::model::section::Words;
 use crate::model::storage::Volume;
 use crate::model::time::Time;
 

@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 use super::network::Network;
 use super::refused::{first_error, refusal};
 use super::render::render;
-use crate::model::agents::is_in;
 use crate::model::draft::Draft;
+use crate::model::names::is_in;
 use crate::model::section::Section;
 
 /// Keys without which a table still serves the same clients.

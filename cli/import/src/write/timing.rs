@@ -3,7 +3,9 @@
 use kodo_engine::limits::BEATS_PER_DEADTIME;
 
 use super::refused::first_file;
-use crate::model::draft::{Draft, Timing, Words, quoted};
+use crate::model::draft::{Draft, Timing};
+use crate::model::names::quoted;
+use crate::model::section::Words;
 use crate::model::time::Time;
 
 pub(super) const DEADTIME_MAX: Time = Time(600_000);

@@ -2,7 +2,9 @@
 //! addresses and the database that needs it.
 
 use crate::model::agents::database;
-use crate::model::draft::{Draft, Group, Member, is_host, tidy};
+use crate::model::draft::Draft;
+use crate::model::group::{Group, Member};
+use crate::model::names::{is_host, tidy};
 use crate::model::network::{Medium, NodeAddress, Traffic};
 use crate::model::storage::{Mirror, Resource, Volume};
 

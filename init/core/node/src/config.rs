@@ -2,16 +2,18 @@
 //!
 //! `kodo-config` makes it from a validated cluster file. It is not validated again here.
 
+use core::fmt;
+
 use heapless::Vec;
-use kodo_engine::Now;
-use kodo_engine::limits as engine;
+use kodo_engine::{Now, limits as engine, reload};
 pub use kodo_netstack::Wire;
 use kodo_resource::service::ServiceIndex;
 use serde::{Deserialize, Serialize};
 
-use crate::io::{Port, ServiceId, VipIndex, VolumeId};
+use crate::ids::{ServiceId, VolumeId};
 use crate::limits;
-use crate::status::Name;
+use crate::text::Name;
+use kodo_netstack::{Port, VipIndex};
 
 /// The configuration of one node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -93,3 +95,37 @@ const _: () = assert!(
     limits::VIPS + 2 * limits::SERVICES + limits::VOLUMES <= engine::RESOURCES,
     "every resource has an id"
 );
+
+/// Why a cluster file cannot be staged on this node.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub enum Unfit {
+    /// The engine refuses it.
+    Engine(reload::Unfit),
+    /// Ports, lines, static addresses or ping targets differ, which needs a new image.
+    Ports,
+    /// The file's tables contradict each other, or the running configuration.
+    Tables,
+    /// It has a volume that this machine was not booted with.
+    Volumes,
+    /// No room: services removed since boot keep their entries.
+    Full,
+}
+
+impl fmt::Display for Unfit {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Unfit::Engine(unfit) => unfit.fmt(f),
+            Unfit::Ports => f.write_str(
+                "it changes ports, addresses of a node, or ping targets: that requires new images",
+            ),
+            Unfit::Tables => f.write_str("its resource tables do not match the running configuration: install an image with it"),
+            Unfit::Volumes => f.write_str(
+                "it has a volume that this machine was not booted with: that requires new images",
+            ),
+            Unfit::Full => f.write_str(
+                "too many services or VIPs were added and removed since boot: \
+                 reboot the nodes one by one with a new image",
+            ),
+        }
+    }
+}

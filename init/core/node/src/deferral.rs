@@ -8,7 +8,8 @@
 use kodo_engine::Now;
 use kodo_resource::service::{ServiceIndex, State};
 
-use crate::io::{Action, Output, ServiceId};
+use crate::ids::ServiceId;
+use crate::io::{Action, Output};
 use crate::limits;
 use crate::node::Node;
 use crate::service_set::ServiceSet;

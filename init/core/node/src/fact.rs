@@ -5,7 +5,7 @@ use kodo_engine::Now;
 pub use kodo_engine::surface::Level;
 use serde::{Deserialize, Serialize};
 
-use crate::status::{Name, name};
+use crate::text::{Name, name};
 
 /// What a log line is about.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]

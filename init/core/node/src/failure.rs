@@ -2,13 +2,10 @@
 
 use core::fmt;
 
-use kodo_engine::surface::{Bar, RunState};
-use kodo_engine::{GroupId, Now};
-use kodo_resource::service::{FailedWhy, ServiceIndex, State};
+use kodo_engine::Now;
+use kodo_resource::service::FailedWhy;
 
-use crate::config::Target;
-use crate::io::{Exit, ProbeError, ServiceId};
-use crate::node::Node;
+use crate::io::{Exit, ProbeError};
 
 /// If the health check of a starting service gets the same wrong response for this long, that is
 /// reported without waiting for the start timeout.
@@ -60,6 +57,22 @@ pub(crate) struct Attempts {
 }
 
 impl Attempts {
+    /// The failure to report. A crash after the service was ready counts only if its group is
+    /// banned.
+    pub(crate) fn failure(&self, now: Now, is_banned: bool) -> Option<Failure> {
+        let failed = self.failed.filter(|(_, was_ready)| !was_ready || is_banned);
+        let is_wrong_page = |check: ProbeError| {
+            matches!(check, ProbeError::Status(_) | ProbeError::Text | ProbeError::Garbage)
+                && check.overload_symptom().is_none()
+        };
+        let is_stuck = !self.was_ready
+            && self.present.check.is_some_and(is_wrong_page)
+            && now >= self.checked_at + WRONG_PAGE;
+        failed
+            .map(|(failure, _)| failure)
+            .or(is_stuck.then_some(Failure { exit: None, ..self.present }))
+    }
+
     pub(crate) fn handle_spawn(&mut self) {
         *self = Attempts { failed: self.failed, ..Attempts::default() };
     }
@@ -86,40 +99,5 @@ impl Attempts {
         let failure = Failure { why: Some(why), exit, ..self.present };
         self.failed = Some((failure, self.was_ready));
         failure
-    }
-}
-
-impl Node {
-    /// Why a service does not run here. A crash after it was ready counts only if its group is
-    /// banned. The failure is returned until the service is ready, or until its group is stopped
-    /// here without a ban. Call this every second.
-    pub fn poll_failure(&mut self, service: ServiceId) -> Option<Failure> {
-        let resource = self.resource_of(Target::Service(service))?;
-        let (id, _) = (0..)
-            .zip(&self.config.engine.groups)
-            .find(|(_, group)| group.members.contains(&resource))?;
-        let group = self.engine.group(GroupId(id));
-        let is_banned = matches!(group.bar, Some(Bar::Failed(_)));
-        let attempts = &mut self.attempts[usize::from(service.0)];
-        match self.supervisor.state(ServiceIndex(service.0)) {
-            State::Running => attempts.handle_ready(),
-            State::Stopped
-                if !is_banned && matches!(group.state, RunState::Stopped | RunState::Blocked) =>
-            {
-                *attempts = Attempts::default();
-            }
-            _ => {}
-        }
-        let failed = attempts.failed.filter(|(_, was_ready)| !was_ready || is_banned);
-        let is_wrong_page = |check: ProbeError| {
-            matches!(check, ProbeError::Status(_) | ProbeError::Text | ProbeError::Garbage)
-                && check.overload_symptom().is_none()
-        };
-        let is_stuck = !attempts.was_ready
-            && attempts.present.check.is_some_and(is_wrong_page)
-            && self.now >= attempts.checked_at + WRONG_PAGE;
-        failed
-            .map(|(failure, _)| failure)
-            .or(is_stuck.then_some(Failure { exit: None, ..attempts.present }))
     }
 }

@@ -5,19 +5,16 @@
 //! to it the group runs on, so it keeps its node and its VIPs, and a failover works as always.
 
 use heapless::Vec;
-use kodo_engine::{GroupId, Now};
+use kodo_engine::Now;
 use kodo_resource::service::{ServiceIndex, State, Supervisor};
 
-use crate::config::Target;
-use crate::io::VolumeId;
 use crate::limits;
-use crate::node::Node;
 
 /// The hold on some services of one group.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Hold {
     /// The services, in the order of their group.
-    services: Vec<ServiceIndex, { limits::SERVICES }>,
+    pub(crate) services: Vec<ServiceIndex, { limits::SERVICES }>,
     /// So many of them are held, counted from the last one.
     held: usize,
     pub(crate) wanted: bool,
@@ -80,49 +77,5 @@ impl Hold {
         for service in &self.services[self.services.len() - self.held..] {
             supervisor.release(now, *service);
         }
-    }
-}
-
-impl Node {
-    /// Begins or ends the hold on the services of a volume.
-    pub(crate) fn hold(&mut self, id: VolumeId, wanted: bool) {
-        let Some(resource) = self.resource_of(Target::Volume(id)) else { return };
-        if wanted {
-            let all = self.group_of(resource).into_iter().flat_map(|group| self.services_of(group));
-            let hold = Hold::of(all.filter(|service| !self.config.is_backup(*service)));
-            hold.services.iter().for_each(|service| self.abandon_restart_of(*service));
-            // The last hold may not have ended yet, and the group may have other services by now.
-            core::mem::replace(&mut self.holds[usize::from(id.0)], hold)
-                .abandon(self.now, &mut self.supervisor);
-        }
-        self.holds[usize::from(id.0)].wanted = wanted;
-    }
-
-    /// The services of a group, in its order.
-    pub(crate) fn services_of(&self, group: GroupId) -> impl Iterator<Item = ServiceIndex> {
-        let members = self.config.engine.groups[group.index()].members.iter();
-        members.filter_map(|member| match self.target(*member) {
-            Target::Service(service) => Some(ServiceIndex(service.0)),
-            _ => None,
-        })
-    }
-
-    /// Advances one volume's hold by one step. Returns false if no hold can advance.
-    pub(crate) fn advance_holds(&mut self) -> bool {
-        (0..self.holds.len()).any(|at| {
-            self.holds[at].next_stop(&self.supervisor).is_none_or(|next| self.drain(next))
-                && self.holds[at].advance(self.now, &mut self.supervisor)
-        })
-    }
-
-    /// Whether a service is kept down, or is about to be: for a restart, or for its volume.
-    pub(crate) fn is_paused(&self, service: ServiceIndex) -> bool {
-        self.restarts.stops(service) || self.holds.iter().any(|hold| hold.includes(service))
-    }
-
-    /// Whether the services of a volume are held, and none of them has a process.
-    #[must_use]
-    pub fn is_held(&self, id: VolumeId) -> bool {
-        self.holds.get(usize::from(id.0)).is_some_and(|hold| hold.is_down(&self.supervisor))
     }
 }

@@ -7,6 +7,7 @@
 
 extern crate alloc;
 
+mod answer;
 mod classify;
 pub mod config;
 mod deferral;
@@ -15,6 +16,7 @@ pub mod fact;
 mod failure;
 mod flood;
 mod hold;
+mod ids;
 pub mod io;
 pub mod limits;
 mod log;
@@ -31,12 +33,16 @@ mod runs;
 mod service_set;
 mod services;
 pub mod status;
+mod text;
 pub mod trial;
 mod update;
 mod vips;
+mod volume_facts;
 mod volumes;
 mod words;
 
+pub use crate::answer::Answer;
+pub use crate::config::Unfit;
 pub use config::Config;
 pub use departure::Hindrance;
 pub use failure::Failure;
@@ -44,9 +50,8 @@ pub use kodo_engine::Now;
 pub use kodo_netstack::limits::WITNESS_PORT;
 pub use kodo_netstack::{ETHERTYPE, GROUP_MAC};
 pub use node::Node;
-pub use operator::Answer;
 pub use runs::Presence;
-pub use update::{ServiceSlots, Unfit};
+pub use update::ServiceSlots;
 pub use words::Found;
 
 pub use reset::ResetCause;

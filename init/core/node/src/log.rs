@@ -13,6 +13,7 @@ use kodo_engine::surface::Level;
 use crate::fact::Class;
 use crate::io::LogLine;
 use crate::limits;
+use crate::text::Cut;
 
 /// The ring and its sequence numbers.
 #[derive(Debug, Default)]
@@ -86,20 +87,6 @@ impl Log {
     /// The text of the newest line.
     pub(crate) fn newest(&self) -> &str {
         self.lines.back().map_or("", |line| line.text.as_str())
-    }
-}
-
-/// A writer that keeps as much as fits and drops the rest, at a character boundary.
-pub(crate) struct Cut<'a, const N: usize = { limits::LOG_TEXT }>(pub(crate) &'a mut String<N>);
-
-impl<const N: usize> fmt::Write for Cut<'_, N> {
-    fn write_str(&mut self, text: &str) -> fmt::Result {
-        for c in text.chars() {
-            if self.0.push(c).is_err() {
-                break;
-            }
-        }
-        Ok(())
     }
 }
 

@@ -16,26 +16,24 @@ use kodo_resource::service::Supervisor;
 use kodo_resource::vip::{Cue, Vip};
 use kodo_resource::volume::{self, Volume};
 
-use crate::config::{Config, Wire};
+use crate::answer::Answer;
+use crate::config::{Config, Unfit, Wire};
 use crate::deferral::Deferrals;
 use crate::departure::{Departure, Hindrance, PendingHalt};
 use crate::fact::{Class, EventKind};
 use crate::failure::Attempts;
 use crate::flood::Meter;
 use crate::hold::Hold;
-use crate::io::{
-    ActError, Action, CopyStatus, Drill, Halt, Input, Line, Output, Port, Token, Unserved,
-    VolumeFacts,
-};
+use crate::ids::Token;
+use crate::io::{ActError, Action, CopyStatus, Drill, Halt, Input, Line, Output, Port, Unserved};
 use crate::log::Log;
-use crate::operator::Answer;
 use crate::planned_move::{DelayedStop, Neighbours, VipGate};
 use crate::requests::Requests;
 use crate::restart::Restarts;
 use crate::routes::Routing;
 use crate::service_set::ServiceSet;
 use crate::trial::Trial;
-use crate::update::Unfit;
+use crate::volume_facts::VolumeFacts;
 use crate::{limits, status};
 
 /// One node. Call [`Node::handle`], then [`Node::poll`] until `None`, then sleep until

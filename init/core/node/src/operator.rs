@@ -6,27 +6,16 @@ use core::fmt::{self, Write as _};
 
 use heapless::String;
 use kodo_engine::surface::{Ack, Command, Refusal, Report};
-use kodo_engine::{Config, GroupId, MoveBlocker, NodeId, NodeSet, Now};
+use kodo_engine::{Config, GroupId, NodeId, NodeSet, Now};
 use kodo_resource::service::{NoRestart, ServiceIndex, State};
 
+use crate::answer::{Answer, What};
 use crate::config::Target;
 use crate::fact::{Class, EventKind};
-use crate::io::{Output, Refused, Reply, Request, ServiceId, Token};
+use crate::ids::{ServiceId, Token};
+use crate::io::{Output, Refused, Reply, Request};
 use crate::limits;
 use crate::node::Node;
-
-/// The result of a request. [`Node::reply`] makes the reply from it.
-#[derive(Clone, Copy, Debug)]
-pub struct Answer(What);
-
-#[derive(Clone, Copy, Debug)]
-enum What {
-    Status,
-    Log { from: u64 },
-    Ok(Ack),
-    Open(Ack, MoveBlocker),
-    Refused(Refused),
-}
 
 /// For a request that concerns this node only and is not stored.
 const HERE: Ack = Ack { nodes: 1, disks: NodeSet::EMPTY };

@@ -30,7 +30,8 @@ use kodo_resource::service::{ServiceIndex, State};
 use kodo_resource::vip::{Cue, Vip};
 
 use crate::config::Target;
-use crate::io::{Action, Output, Passage, Port, ServiceId, VipIndex};
+use crate::ids::ServiceId;
+use crate::io::{Action, Output, Passage, Port, VipIndex};
 use crate::limits;
 use crate::node::Node;
 

@@ -13,8 +13,9 @@ use crate::limits;
 use crate::node::Node;
 use crate::status::{
     Bar, Counters, DiskStatus, GroupState, GroupStatus, MemberStatus, NextFile, NodeRole,
-    NodeStatus, PathStatus, Status, Stranger, View, WitnessStatus, WitnessWord, name,
+    NodeStatus, PathStatus, Status, Stranger, View, WitnessStatus, WitnessWord,
 };
+use crate::text::name;
 
 impl Node {
     /// The status of the node and of the cluster as this node sees it.
@@ -269,11 +270,11 @@ impl Node {
         group.clones.map(|wanted| wanted.min(able))
     }
 
-    fn group_name(&self, group: GroupId) -> crate::status::Name {
+    fn group_name(&self, group: GroupId) -> crate::text::Name {
         self.config.engine.groups[group.index()].name.clone()
     }
 
-    fn name_of(&self, node: NodeId) -> crate::status::Name {
+    fn name_of(&self, node: NodeId) -> crate::text::Name {
         self.config.engine.nodes[node.index()].clone()
     }
 }

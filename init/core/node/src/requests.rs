@@ -6,7 +6,8 @@
 use heapless::{Deque, Vec};
 use kodo_engine::Now;
 
-use crate::io::{Action, Token};
+use crate::ids::Token;
+use crate::io::Action;
 use crate::limits;
 
 /// Pending requests: at most two for each VIP, volume and service (an attempt and its undoing), and
@@ -94,7 +95,7 @@ mod tests {
     use kodo_engine::surface::Reason;
 
     use super::*;
-    use crate::io::ServiceId;
+    use crate::ids::ServiceId;
 
     #[test]
     fn a_stall_extends_a_start_but_no_stop() {

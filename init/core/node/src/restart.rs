@@ -11,7 +11,7 @@ use kodo_resource::service::{ServiceIndex, State};
 
 use crate::config::Target;
 use crate::hold::Hold;
-use crate::io::ServiceId;
+use crate::ids::ServiceId;
 use crate::limits;
 use crate::node::Node;
 use crate::service_set::ServiceSet;

@@ -9,7 +9,7 @@ use kodo_resource::service::{ServiceIndex, State};
 use serde::{Deserialize, Serialize};
 
 use crate::config::Target;
-use crate::io::ServiceId;
+use crate::ids::ServiceId;
 use crate::node::Node;
 
 /// What may run in a service's root on this node. Each variant also allows what earlier ones do.

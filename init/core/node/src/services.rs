@@ -3,8 +3,8 @@
 //! Translates the supervisor's actions into the node's, and its events into reports to the engine.
 //! The supervisor owns the restart policy.
 
-use kodo_engine::ResourceId;
-use kodo_engine::surface::{Level, Reason, Report};
+use kodo_engine::surface::{Bar, Level, Reason, Report, RunState};
+use kodo_engine::{GroupId, ResourceId};
 use kodo_resource::service::{
     Action as Wanted, ActionKind, Cause, Event, FailedWhy, Name, Probed, ServiceConfig,
     ServiceIndex, State,
@@ -12,8 +12,9 @@ use kodo_resource::service::{
 
 use crate::config::Target;
 use crate::fact::{Class, EventKind};
-use crate::failure::Failure;
-use crate::io::{Action, Exit, Finding, Output, ProbeError, ServiceId, Token};
+use crate::failure::{Attempts, Failure};
+use crate::ids::{ServiceId, Token};
+use crate::io::{Action, Exit, Finding, Output, ProbeError};
 use crate::node::Node;
 use crate::words::Found;
 
@@ -45,6 +46,29 @@ fn decoded(code: u8) -> Reason {
 }
 
 impl Node {
+    /// Why a service does not run here. The failure is returned until the service is ready, or until
+    /// its group is stopped
+    /// here without a ban. Call this every second.
+    pub fn poll_failure(&mut self, service: ServiceId) -> Option<Failure> {
+        let resource = self.resource_of(Target::Service(service))?;
+        let (id, _) = (0..)
+            .zip(&self.config.engine.groups)
+            .find(|(_, group)| group.members.contains(&resource))?;
+        let group = self.engine.group(GroupId(id));
+        let is_banned = matches!(group.bar, Some(Bar::Failed(_)));
+        let attempts = &mut self.attempts[usize::from(service.0)];
+        match self.supervisor.state(ServiceIndex(service.0)) {
+            State::Running => attempts.handle_ready(),
+            State::Stopped
+                if !is_banned && matches!(group.state, RunState::Stopped | RunState::Blocked) =>
+            {
+                *attempts = Attempts::default();
+            }
+            _ => {}
+        }
+        attempts.failure(self.now, is_banned)
+    }
+
     /// Handles the answer of the service helper.
     pub(crate) fn service_acted(&mut self, action: &Action, done: bool) {
         let (service, kind) = match action {

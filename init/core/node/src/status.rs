@@ -11,21 +11,11 @@ use kodo_engine::surface::{Health, Holdup, PathState};
 use kodo_engine::{NodeSet, Now};
 use serde::{Deserialize, Serialize};
 
-use crate::io::{CopyStatus, Finding, VolumeFacts};
 use crate::limits;
-use crate::log::Cut;
-
-/// A name from the cluster file.
-pub type Name = String<{ limits::NAME }>;
-
-/// A bounded copy of a text, cut if it is too long.
-#[must_use]
-pub fn name<const N: usize>(text: &str) -> String<N> {
-    let mut name = String::new();
-    // `Cut` never fails.
-    let _ = Cut(&mut name).write_str(text);
-    name
-}
+pub use crate::text::{Name, name};
+use crate::volume_facts::VolumeFacts;
+use kodo_engine::surface::CopyStatus;
+use kodo_resource::service::Finding;
 
 /// The status of a node and of the cluster as this node sees it.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]

@@ -14,19 +14,22 @@
 //! A process that has seen the update is *exposed*. Its failure is hidden from the engine, so a
 //! trial causes no failover. That ends only when the service works without the update again.
 
+pub(crate) mod messages;
+
 use core::mem;
 
 use heapless::Deque;
 use kodo_engine::{GroupId, Now};
 use kodo_resource::service::{Config, ServiceConfig, ServiceIndex, State};
-use serde::{Deserialize, Serialize};
 
 use crate::config::Target;
 use crate::fact::Class;
 use crate::failure::Failure;
-use crate::io::{Output, ProbeError, ServiceId, Token};
+use crate::ids::{ServiceId, Token};
+use crate::io::{Output, ProbeError};
 use crate::node::Node;
 use crate::service_set::ServiceSet;
+pub use crate::trial::messages::{Caveat, Check, Evidence, Fault, News, Run, Subject, Task};
 
 /// A trial ends when its operator has sent no request for this long.
 pub const SILENCE: Now = Now::from_secs(60);
@@ -42,124 +45,6 @@ const SETTLE_PEERS: Now = Now::from_secs(1);
 const ANSWER: Now = Now::from_secs(60);
 /// The health checks that a service gets to pass one.
 const CHECKS: u32 = 3;
-
-/// What is tried.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Subject {
-    /// A service, with those of its group that also have a new version.
-    Service(ServiceId, Run),
-    /// The BGP peers.
-    Peers,
-    /// The packet filter.
-    Filter,
-}
-
-/// The result of a service's check command.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Check {
-    /// It has accepted the update.
-    Passed,
-    /// The service has none.
-    Absent,
-    /// It has failed, but lacked something that a start has. So a restart decides.
-    Doubtful,
-    /// It has refused the update.
-    Failed,
-}
-
-/// How a running service gets an update.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Run {
-    /// It does not, before the update is active.
-    Untouched,
-    /// It reads its new files.
-    Reload,
-    /// It gets a new version. That may only be a new health check.
-    Version {
-        /// Whether it restarts for that.
-        restarts: bool,
-    },
-}
-
-/// How a subject does with the update.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Evidence {
-    /// All of it works.
-    Good,
-    /// Not all of it, but no less than before.
-    Tolerable,
-    /// Less than before. That may change.
-    Worse,
-}
-
-/// What else is known about a health check that has passed.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub struct Caveat {
-    /// It began before the service had read its present files, or a proxy has yet to check a route.
-    pub is_early: bool,
-    /// The routes of a proxy that have no server.
-    pub unserved: u32,
-}
-
-/// An input of the trial.
-#[derive(Clone, Copy, Debug)]
-pub enum News<'a> {
-    /// The operator wants this tried. It replaces an attempt of the same kind.
-    Try(Subject),
-    /// The operator is still there.
-    Reminder,
-    /// The operator has cancelled or replaced the update, or a helper has lost it.
-    Cancel,
-    /// An update has become active.
-    Activated,
-    /// The answer to [`Task::Check`].
-    Checked(Token, Check),
-    /// Whether another [`Task`] has succeeded.
-    Done(Token, bool),
-    /// [`Task::Apply`] has succeeded, with these versions: each service, its settings, and whether
-    /// it restarts.
-    Versions(Token, &'a [(ServiceId, &'a ServiceConfig, bool)]),
-    /// The state of the BGP sessions.
-    Peers(Evidence),
-    /// Precedes the result of a health check.
-    Caveat(Caveat),
-    /// A service ignores its reload signal.
-    SignalIgnored(ServiceId),
-}
-
-/// An output of the trial. Each token is answered by [`News`].
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Task {
-    /// Run the check command of a service on the update.
-    Check(Token, ServiceId),
-    /// Put the subject into effect.
-    Apply(Token, Subject),
-    /// Report that the subject has passed, and whether it was in effect. If so, it stays.
-    Pass(Subject, bool),
-    /// Return everything to the active update. Without a fault, nothing has failed.
-    Undo(Token, Option<(Subject, Fault)>),
-}
-
-/// Why an attempt has failed.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Fault {
-    /// A [`Task`] has failed. Its helper knows why.
-    Refused,
-    /// There was no answer, or no good one, in time.
-    Overdue,
-    /// A service has not started, or has failed.
-    Failed(ServiceId, Failure),
-    /// A running service has failed a health check.
-    Unhealthy(ServiceId, ProbeError),
-    /// A route of a proxy has lost its last server.
-    Unserved,
-    /// The service ignores its reload signal.
-    SignalIgnored,
-    /// The service must restart, but is unmanaged or in maintenance.
-    Unmanaged,
-    /// Its group has stopped or restarted for another reason.
-    Interrupted,
-}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {

@@ -5,57 +5,21 @@
 //! active file. [`Node`] checks the result and stages it. The engine decides when it becomes
 //! active.
 
-use core::fmt;
-
 use heapless::Vec;
 use kodo_engine::config::{Exclusivity, Resource};
 use kodo_engine::{Now, ResourceId, limits as engine, reload};
 use kodo_netstack::config::{VipConfig, Vips};
 use kodo_resource::vip::Cue;
-use serde::{Deserialize, Serialize};
 
-use crate::config::{Config, Target};
+use crate::config::{Config, Target, Unfit};
 use crate::fact::Class;
-use crate::io::{Output, ServiceId, Token, VipIndex};
+use crate::ids::{ServiceId, Token};
+use crate::io::{Output, VipIndex};
 use crate::limits;
 use crate::node::Node;
 
 /// The ids that a new file's services get, in the order of that file.
 pub type ServiceSlots = Vec<ServiceId, { limits::SERVICES }>;
-
-/// Why a cluster file cannot be staged on this node.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Unfit {
-    /// The engine refuses it.
-    Engine(reload::Unfit),
-    /// Ports, lines, static addresses or ping targets differ, which needs a new image.
-    Ports,
-    /// The file's tables contradict each other, or the running configuration.
-    Tables,
-    /// It has a volume that this machine was not booted with.
-    Volumes,
-    /// No room: services removed since boot keep their entries.
-    Full,
-}
-
-impl fmt::Display for Unfit {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Unfit::Engine(unfit) => unfit.fmt(f),
-            Unfit::Ports => f.write_str(
-                "it changes ports, addresses of a node, or ping targets: that requires new images",
-            ),
-            Unfit::Tables => f.write_str("its resource tables do not match the running configuration: install an image with it"),
-            Unfit::Volumes => f.write_str(
-                "it has a volume that this machine was not booted with: that requires new images",
-            ),
-            Unfit::Full => f.write_str(
-                "too many services or VIPs were added and removed since boot: \
-                 reboot the nodes one by one with a new image",
-            ),
-        }
-    }
-}
 
 impl Config {
     /// Arranges the tables of a new file, which are in the order of that file, so that each service

@@ -5,10 +5,8 @@ use core::fmt;
 use kodo_engine::surface::Refusal;
 
 use crate::config::{Config, Target};
-use crate::io::{
-    ActError, Action, AgentCode, Drill, Exit, Halt, ProbeError, Refused, ServiceId, VipIndex,
-    VolumeId,
-};
+use crate::ids::{ServiceId, VolumeId};
+use crate::io::{ActError, Action, AgentCode, Drill, Exit, Halt, ProbeError, Refused, VipIndex};
 
 impl Action {
     /// Describes the action with the names of the cluster file.

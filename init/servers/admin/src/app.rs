@@ -2,8 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
-use std::time::SystemTime;
+use std::sync::{Arc, Mutex};
 
 use kodo_api::{self as api, Clock};
 use kodo_engine::surface::Level;
@@ -14,15 +13,16 @@ use kodo_transport::tls::{Identity, Validity};
 use tokio::sync::Semaphore;
 use tokio_rustls::TlsAcceptor;
 
+use crate::clock::now_ms;
 use crate::events::{Events, log_to_console};
 use crate::http::reply::Failure;
+use crate::lock::lock;
 use crate::node::Node;
-use crate::pollers::others::Heard;
-use crate::pollers::proxies;
-use crate::pollers::reports::Reports;
 use crate::stores::journal::Journal;
 use crate::stores::load::Histories;
-use crate::{AdminConfig, limits};
+use crate::stores::peers::Heard;
+use crate::stores::reports::Reports;
+use crate::{AdminConfig, haproxy, limits};
 
 /// State that all requests share.
 pub(crate) struct App {
@@ -38,8 +38,8 @@ pub(crate) struct App {
     pub(crate) journal: Mutex<Journal>,
     pub(crate) reports: Mutex<Reports>,
     pub(crate) history: Mutex<Histories>,
-    pub(crate) down: Mutex<proxies::Down>,
-    pub(crate) used: Mutex<proxies::Used>,
+    pub(crate) down: Mutex<haproxy::Down>,
+    pub(crate) used: Mutex<haproxy::Used>,
     pub(crate) limits: Mutex<Vec<api::Limit>>,
 }
 
@@ -47,21 +47,6 @@ pub(crate) struct App {
 pub(crate) struct Tls {
     pub(crate) validity: Validity,
     pub(crate) acceptor: TlsAcceptor,
-}
-
-pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// The time of day, in milliseconds since 1970.
-pub(crate) fn now_ms() -> u64 {
-    let since = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
-    since.as_millis().try_into().unwrap_or(u64::MAX)
-}
-
-/// Milliseconds since the boot.
-pub(crate) fn uptime_ms() -> u64 {
-    kodo_sys::clock::boottime().as_millis().try_into().unwrap_or(u64::MAX)
 }
 
 impl App {
@@ -171,7 +156,7 @@ impl App {
         let mut status = self.local_status().await?;
         let config = self.config();
         for proxy in &config.proxies {
-            let (routes, info) = tokio::join!(proxies::routes(proxy), proxies::info(proxy));
+            let (routes, info) = tokio::join!(haproxy::routes(proxy), haproxy::info(proxy));
             // A proxy that runs, but did not answer `info` in time, gets an empty description:
             // which files it has loaded is unknown.
             let loaded =

@@ -2,10 +2,10 @@
 
 pub(crate) mod access;
 pub(crate) mod auth;
+pub(crate) mod extract;
 pub(crate) mod gate;
 pub(crate) mod members;
 pub(crate) mod reply;
-pub(crate) mod serve;
 
 use axum::http::{HeaderMap, header};
 

@@ -7,38 +7,33 @@
 //! operators cost the decision loop a bounded amount of work.
 
 mod app;
+mod clock;
+mod commands;
 mod events;
+mod haproxy;
 mod http;
+mod kernel;
 pub mod limits;
+mod lock;
 pub mod metrics;
 mod node;
 mod pollers;
+mod reports;
 mod routes;
+mod serve;
 mod stores;
 
 use std::convert::Infallible;
-use std::io;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
-use thiserror::Error;
 use tokio::task::JoinSet;
 
 pub use kodo_node::status::Name;
 pub use kodo_processes::admin_setup::{AdminConfig, Others, Proxies, Token};
 
 use self::app::App;
-
-/// Why the child cannot go on.
-#[derive(Debug, Error)]
-pub enum Error {
-    /// The runtime or the socket to PID 1 failed.
-    #[error("admin: the socket to PID 1 failed: {0}")]
-    Io(#[from] io::Error),
-    /// PID 1 closed its end.
-    #[error("admin: PID 1 closed the socket")]
-    Orphaned,
-}
+pub use self::node::Error;
 
 /// Serves operators for ever. `fd` is the socket to PID 1, with the messages of
 /// [`kodo_processes::admin`]. `kernel_log` is `/dev/kmsg`, open for reading.
@@ -54,9 +49,9 @@ pub fn run(
     runtime.block_on(async {
         let node = Arc::new(node::Node::new(fd, kernel_log)?);
         let app = Arc::new(App::new(config, Arc::clone(&node)));
-        http::serve::start(&app);
-        tokio::spawn(stores::journal::collect(Arc::clone(&app)));
-        tokio::spawn(stores::load::record(Arc::clone(&app)));
+        serve::start(&app);
+        tokio::spawn(pollers::journal::collect(Arc::clone(&app)));
+        tokio::spawn(pollers::load::record(Arc::clone(&app)));
         tokio::spawn(pollers::usage::watch(Arc::clone(&app)));
         tokio::spawn(pollers::console::inform(Arc::clone(&app)));
         tokio::spawn(pollers::last_reboot::explain(Arc::clone(&app)));
@@ -67,7 +62,7 @@ pub fn run(
             tasks.spawn(routes::files::fetch_missing(Arc::clone(&app)));
             tasks.spawn(pollers::others::listen(Arc::clone(&app)));
             for other in app.config().others.nodes.clone() {
-                tasks.spawn(pollers::reports::poll(Arc::clone(&app), other));
+                tasks.spawn(reports::poll(Arc::clone(&app), other));
             }
             let current = app.config();
             for proxy in &current.proxies {

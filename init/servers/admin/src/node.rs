@@ -19,9 +19,9 @@ use kodo_processes::channel::{Channel, DATAGRAM};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
 
-use crate::app::lock;
+use crate::lock::lock;
 use crate::stores::output::Outputs;
-use crate::{AdminConfig, Error, limits};
+use crate::{AdminConfig, limits};
 
 /// The connection to PID 1.
 #[derive(Debug)]
@@ -261,7 +261,7 @@ impl Node {
                 FromNode::Devices(devices) => self.told().devices = devices,
                 FromNode::Disks => {
                     let examined = decode(memory).unwrap_or_default();
-                    lock(&self.disks).update(examined, crate::app::uptime_ms());
+                    lock(&self.disks).update(examined, crate::clock::uptime_ms());
                 }
                 FromNode::Certificates(all) => self.told().acme = all,
                 FromNode::Jobs => self.told().jobs = decode(memory).unwrap_or_default(),
@@ -278,7 +278,7 @@ impl Node {
                 }
                 FromNode::Dropped(packets) => {
                     let mut drops = lock(&self.drops);
-                    let now = crate::app::now_ms();
+                    let now = crate::clock::now_ms();
                     packets.into_iter().for_each(|packet| drops.add(now, packet));
                 }
                 FromNode::Peerings(all, trial) => {
@@ -344,4 +344,15 @@ impl Drop for Ticket<'_> {
     fn drop(&mut self) {
         self.node.pending().waiting.remove(&self.token);
     }
+}
+
+/// Why the child cannot go on.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The runtime or the socket to PID 1 failed.
+    #[error("admin: the socket to PID 1 failed: {0}")]
+    Io(#[from] io::Error),
+    /// PID 1 closed its end.
+    #[error("admin: PID 1 closed the socket")]
+    Orphaned,
 }

@@ -2,8 +2,9 @@
 
 pub(crate) mod console;
 pub(crate) mod expiry;
+pub(crate) mod journal;
 pub(crate) mod last_reboot;
+pub(crate) mod load;
 pub(crate) mod others;
 pub(crate) mod proxies;
-pub(crate) mod reports;
 pub(crate) mod usage;

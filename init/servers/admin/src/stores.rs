@@ -5,3 +5,5 @@ pub(crate) mod drops;
 pub(crate) mod journal;
 pub(crate) mod load;
 pub(crate) mod output;
+pub(crate) mod peers;
+pub(crate) mod reports;

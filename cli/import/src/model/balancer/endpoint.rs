@@ -3,7 +3,7 @@
 use std::fmt;
 use std::net::{IpAddr, SocketAddr};
 
-use crate::model::agents::is_in;
+use crate::model::names::is_in;
 
 /// The usual names in `/etc/services`. The old machine's own file is not available.
 const PORTS: [(&str, u16); 27] = [

@@ -1,8 +1,7 @@
 //! The health check of one real server.
 
-use crate::model::agents::is_secret;
-use crate::model::draft::{Draft, Place, Words, quoted};
-use crate::model::pattern;
+use crate::model::names::quoted;
+use crate::model::section::Words;
 use crate::model::time::Time;
 
 #[derive(Clone, Debug, Default)]
@@ -27,29 +26,6 @@ impl Probe {
     pub(crate) fn stand_in(&mut self, udp: bool, doubt: &'static str) {
         self.kind = if udp { "udp" } else { "tcp" };
         self.doubt = Some(doubt);
-    }
-
-    /// Sets the page to request. A query that may hold a secret is left out, with a note.
-    pub(crate) fn request(&mut self, draft: &mut Draft, place: &Place, written: &str) {
-        let path = match written.split_once('?') {
-            Some((path, query)) if is_secret(query) => {
-                let why = "it may hold a secret: add it to `path` by hand";
-                draft.lost(place, "the query of the health check", why);
-                self.doubt = Some("add the query to `path`");
-                path
-            }
-            _ => written,
-        };
-        self.path = Some(format!("/{}", path.trim_start_matches('/')));
-    }
-
-    /// Sets the expected text from a regular expression, or reports that it is not a plain text.
-    pub(crate) fn expect(&mut self, draft: &mut Draft, place: &Place, regex: &str) {
-        self.body = pattern::plain_text(regex);
-        if self.body.is_none() && !regex.is_empty() {
-            let why = "`body` is a plain text, not a regular expression: set it by hand";
-            draft.lost(place, "the answer that the health check expects", why);
-        }
     }
 
     /// Its keys; `kind` is the first.

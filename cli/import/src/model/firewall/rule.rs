@@ -4,8 +4,8 @@ use std::net::IpAddr;
 
 use super::packets::{Field, Packets, TCP, UDP};
 use super::ranges::{Ranges, addresses};
-use crate::model::agents::is_in;
-use crate::model::draft::Place;
+use crate::model::names::is_in;
+use crate::model::note::Place;
 
 /// The ports that rules commonly name, as IANA assigns them, with Debian's aliases.
 const PORT_NAMES: &str = "ftp-data=20 ftp=21 ssh=22 telnet=23 smtp=25 mail=25 whois=43 tacacs=49 \

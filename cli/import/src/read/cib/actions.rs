@@ -3,7 +3,7 @@
 use super::element::Element;
 use super::{Reader, quoted};
 use crate::model::agents::{DATABASE_START, database};
-use crate::model::draft::Words;
+use crate::model::section::Words;
 use crate::model::time::Time;
 
 /// Default timeout of an action.

@@ -1,8 +1,8 @@
 //! Converts the output of `crm configure show` to the elements of the XML form.
 
 use super::element::{self, Element};
-use crate::model::agents::is_in;
-use crate::model::draft::{Fault, Place, shorten};
+use crate::model::names::{is_in, shorten};
+use crate::model::note::{Fault, Place};
 use crate::read::text::{numbered, statements};
 use crate::read::value::Value;
 

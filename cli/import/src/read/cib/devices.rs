@@ -2,8 +2,9 @@
 
 use super::element::Element;
 use super::{Reader, Settings, settings};
-use crate::model::draft::Member;
-use crate::model::storage::{Mirror, Mount, Volume, lose_link};
+use crate::model::draft::volumes::{Mount, lose_link};
+use crate::model::group::Member;
+use crate::model::storage::{Mirror, Volume};
 use crate::read::fence;
 
 impl<'a> Reader<'a> {

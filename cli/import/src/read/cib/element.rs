@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use roxmltree::{Document, Node, ParsingOptions};
 
-use crate::model::draft::{Fault, Place};
+use crate::model::note::{Fault, Place};
 use crate::read::value::Value;
 
 /// Limit of elements: more than any cluster has.

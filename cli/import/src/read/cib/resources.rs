@@ -5,10 +5,12 @@ use std::ops::RangeInclusive;
 
 use super::element::Element;
 use super::{Reader, SCORE_MAX, Settings, overlay, score, settings};
-use crate::model::agents::{is_in, is_secret, is_word, no_place, recipe, setting};
-use crate::model::balancer;
-use crate::model::draft::{Failback, Group, Member, Service, Words, quoted};
+use crate::model::agents::{is_secret, is_word, no_place, recipe, setting};
+use crate::model::draft::balancers;
+use crate::model::group::{Failback, Group, Member, Service};
+use crate::model::names::{is_in, quoted};
 use crate::model::network::{self, Interface, Vip, is_vip};
+use crate::model::section::Words;
 
 use crate::model::storage::{is_drbd, is_file_system};
 use crate::model::time::Time;
@@ -282,7 +284,7 @@ impl<'a> Reader<'a> {
             self.link(node);
             return None;
         }
-        if balancer::replaces(self.draft, kind, &node.place) {
+        if balancers::replaces(self.draft, kind, &node.place) {
             node.take_all();
             return None;
         }

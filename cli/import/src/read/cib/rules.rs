@@ -5,7 +5,9 @@
 use super::element::Element;
 use super::ties::{is_tie, operands};
 use super::{Reader, SCORE_MAX, called, quoted, score, yes};
-use crate::model::draft::{Place, Table, Words};
+use crate::model::draft::Table;
+use crate::model::note::{Place, Weight};
+use crate::model::section::Words;
 
 /// Prefixes of the ids of constraints left by `crm_resource --ban`, `--move` and their older forms,
 /// and by DRBD's fence-peer handler.
@@ -90,7 +92,11 @@ impl<'a> Reader<'a> {
         };
         let home = homes.get(id).cloned();
         if self.fences.contains(id) {
-            self.note(rule, "not needed: any node may use the fence device of another one");
+            self.report(
+                Weight::Unneeded,
+                rule,
+                "not needed: any node may use the fence device of another one",
+            );
         } else if home.is_none() {
             if self.homes.contains_key(id) {
                 self.note(rule, &format!("{id} is not promotable"));
@@ -131,11 +137,12 @@ impl<'a> Reader<'a> {
             let names: Vec<String> = self.draft.nodes.iter().map(|n| n.name.clone()).collect();
             let holds = |name: &String| Some((self.holds(inner, name)?, name.clone()));
             let Some(judged) = names.iter().map(holds).collect::<Option<Vec<_>>>() else {
-                match why_not(inner) {
-                    ALWAYS if self.draft.ping.is_empty() => self
-                        .dropped(written, "no ping target was imported: set `ping` in `[cluster]`"),
-                    ALWAYS => self.note(written, ALWAYS),
-                    why => self.dropped(written, why),
+                if !tests_connectivity(inner) {
+                    self.dropped(written, why_not(inner));
+                } else if self.draft.ping.is_empty() {
+                    self.dropped(written, "no ping target was imported: set `ping` in `[cluster]`");
+                } else {
+                    self.report(Weight::Unneeded, written, ALWAYS);
                 }
                 continue;
             };
@@ -307,14 +314,17 @@ fn fulfil(rule: &Element) {
 /// Why a location rule cannot be carried over.
 fn why_not(rule: &Element) -> &'static str {
     let parts = &rule.children;
-    let pinged = |one: &Element| one.attribute("attribute").unwrap_or("").contains("ping");
-    if !parts.is_empty() && parts.iter().all(pinged) {
-        ALWAYS
-    } else if parts.iter().any(|one| one.is("date_expression")) {
+    if parts.iter().any(|one| one.is("date_expression")) {
         "date rules are not supported"
     } else if parts.len() > 1 {
         "a rule may test only node names; connectivity is always considered"
     } else {
         ATTRIBUTES
     }
+}
+
+/// Whether all conditions of a rule test the attribute that a ping resource sets.
+fn tests_connectivity(rule: &Element) -> bool {
+    let is_ping = |one: &Element| one.attribute("attribute").unwrap_or("").contains("ping");
+    !rule.children.is_empty() && rule.children.iter().all(is_ping)
 }

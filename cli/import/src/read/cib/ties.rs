@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 
 use super::element::Element;
 use super::{Reader, score};
-use crate::model::agents::is_in;
-use crate::model::draft::{Failback, Group, Member};
+use crate::model::group::{Failback, Group, Member};
+use crate::model::names::is_in;
 
 const CLONES: &str = "clone master master_slave bundle";
 /// Limit of the length of a chain of order constraints that is followed: more than a group has

@@ -1,8 +1,9 @@
 //! Reports the attributes of a CIB that no reader has taken.
 
 use super::element::Element;
-use crate::model::agents::{is_in, setting};
-use crate::model::draft::{Draft, shorten};
+use crate::model::agents::setting;
+use crate::model::draft::Draft;
+use crate::model::names::{is_in, shorten};
 use crate::model::network::is_vip;
 use crate::model::storage::{is_drbd, is_file_system};
 use crate::model::time::Time;

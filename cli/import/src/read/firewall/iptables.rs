@@ -1,11 +1,11 @@
 //! Reads the output of `iptables-save` and `ip6tables-save`.
 
 use super::{hook, incomplete};
-use crate::model::agents::is_in;
-use crate::model::draft::{Fault, Place};
 use crate::model::firewall::packets::Field;
 use crate::model::firewall::rule::Subject;
 use crate::model::firewall::{Chain, Rule, Verdict};
+use crate::model::names::is_in;
+use crate::model::note::{Fault, Place};
 use crate::read::{File, text};
 
 /// Matches that test nothing but their options.

@@ -9,9 +9,10 @@ use std::collections::BTreeMap;
 use syntax::{Item, Statement};
 
 use super::{RULES, hook, incomplete};
-use crate::model::agents::is_in;
-use crate::model::draft::{Draft, Fault, Place, Weight, shorten};
+use crate::model::draft::Draft;
 use crate::model::firewall::{Chain, Hook};
+use crate::model::names::{is_in, shorten};
+use crate::model::note::{Fault, Place, Weight};
 use crate::read::tree::Tree;
 use crate::read::{File, text};
 

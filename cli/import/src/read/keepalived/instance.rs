@@ -4,8 +4,10 @@ use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::routes;
-use crate::model::draft::{Draft, Failback, Place};
+use crate::model::draft::Draft;
+use crate::model::group::Failback;
 use crate::model::network::{Interface, Vip, address};
+use crate::model::note::Place;
 use crate::model::time::Time;
 use crate::read::haresources::NO_ADDRESS;
 use crate::read::statement::{Statement, named};
@@ -94,7 +96,7 @@ impl Instance {
             // Without a name, keepalived makes one from the router id.
             let is_name = name.starts_with(char::is_alphabetic)
                 && !name.contains(':')
-                && !crate::model::agents::is_in("bridge private vepa netlink_notify_msg", name);
+                && !crate::model::names::is_in("bridge private vepa netlink_notify_msg", name);
             let name = if is_name {
                 name.to_owned()
             } else {

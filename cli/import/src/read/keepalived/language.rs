@@ -2,7 +2,8 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use crate::model::draft::{Fault, Place, is_host, shorten};
+use crate::model::names::{is_host, shorten};
+use crate::model::note::{Fault, Place};
 use crate::read::statement::Statement;
 use crate::read::{File, braces};
 

@@ -5,8 +5,11 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::View;
 use super::instance::Instance;
-use crate::model::draft::{Draft, Failback, Group, Member, Weight, tidy};
+use crate::model::draft::Draft;
+use crate::model::group::{Failback, Group, Member};
+use crate::model::names::tidy;
 use crate::model::network::{Medium, NodeAddress, Traffic};
+use crate::model::note::Weight;
 use crate::read::statement::{Statement, named};
 
 /// One instance, as each node's file describes it.

@@ -1,8 +1,9 @@
 //! `vrrp_script` and `vrrp_track_process`: keepalived's checks of programs on its own machine.
 
-use crate::model::agents::{is_in, is_word};
+use crate::model::agents::is_word;
 use crate::model::behaviour::Watch;
-use crate::model::draft::{Draft, quoted};
+use crate::model::draft::Draft;
+use crate::model::names::{is_in, quoted};
 use crate::model::network::Interface;
 use crate::model::time::Time;
 use crate::read::site::Program;
@@ -16,7 +17,7 @@ const INTERVAL: Time = Time(1_000);
 pub(super) fn read(draft: &mut Draft, block: &Statement, blocks: &[Statement]) {
     let names_it = |entry: &&Statement| entry.words[0].take_if(|name| name == block.peek(1));
     if entries(blocks).filter(names_it).count() == 0 {
-        return draft.note(
+        return draft.unneeded(
             &block.place,
             &block.shown(),
             "not needed: no instance in the given files tracks it",

@@ -6,9 +6,11 @@ use kodo_config::cluster::Cidr;
 
 use crate::model::balancer::{
     BALANCERS_MAX, Balancer, Endpoint, FIREWALL_MARK, Forward, NO_PROGRAM, Probe, Server, port,
-    weight,
 };
-use crate::model::draft::{Draft, Place, Weight, quoted, shorten};
+use crate::model::draft::Draft;
+use crate::model::draft::balancers::weight;
+use crate::model::names::{quoted, shorten};
+use crate::model::note::{Place, Weight};
 use crate::model::time::Time;
 use crate::read::statement::{Statement, named};
 

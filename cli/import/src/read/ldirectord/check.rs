@@ -1,7 +1,8 @@
 //! The health check of one of ldirectord's virtual services.
 
 use crate::model::balancer::{Balancer, NO_PROGRAM, Probe, port};
-use crate::model::draft::{Draft, shorten};
+use crate::model::draft::Draft;
+use crate::model::names::shorten;
 use crate::model::time::Time;
 use crate::read::assignment::Block;
 

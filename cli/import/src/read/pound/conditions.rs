@@ -3,9 +3,9 @@
 use super::headers::{is_confidential, is_name, table};
 use super::language::Directive;
 use super::{Refusal, refuse};
-use crate::model::agents::is_in;
-use crate::model::draft::{Words, listed, quoted};
+use crate::model::names::{is_in, listed, quoted};
 use crate::model::pattern::{escaped, plain_text};
+use crate::model::section::Words;
 
 /// Options of a condition that need no more than a regular expression.
 const OPTIONS: &str = "-re -exact -beg -contain -case -icase -posix -pcre -perl";

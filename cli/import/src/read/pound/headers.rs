@@ -1,8 +1,10 @@
 //! The header rules of one of Pound's listeners.
 
 use super::language::Directive;
-use crate::model::agents::{is_in, is_secret};
-use crate::model::draft::{Draft, Words, is_made_of, listed, quoted};
+use crate::model::agents::is_secret;
+use crate::model::draft::Draft;
+use crate::model::names::{is_in, is_made_of, listed, quoted};
+use crate::model::section::Words;
 
 /// The headers that a proxy always sets.
 const FORWARDED: &str = "x-forwarded-for x-forwarded-proto x-forwarded-host x-forwarded-port";
@@ -83,7 +85,7 @@ fn is_built_in(draft: &mut Draft, line: &Directive, name: &str) -> bool {
     if is_set {
         let why =
             "built in: this header is always set from the connection, whatever the client sent";
-        draft.note(&line.place, &format!("the rule for {name}"), why);
+        draft.unneeded(&line.place, &format!("the rule for {name}"), why);
     }
     is_set
 }

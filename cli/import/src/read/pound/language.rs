@@ -3,8 +3,10 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::agents::{is_in, is_plain, is_secret};
-use crate::model::draft::{Draft, Fault, Place, shorten};
+use crate::model::agents::{is_plain, is_secret};
+use crate::model::draft::Draft;
+use crate::model::names::{is_in, shorten};
+use crate::model::note::{Fault, Place};
 use crate::read::{File, text};
 
 /// Limit of nested blocks, and of nested includes. Real files have four levels.

@@ -3,11 +3,11 @@
 use super::conditions::Conditions;
 use super::language::Directive;
 use super::{Defaults, Refusal, refuse, unused};
-use crate::model::agents::is_in;
 use crate::model::balancer::{Endpoint, port};
-use crate::model::draft::{Draft, Words, quoted, shorten};
+use crate::model::draft::Draft;
+use crate::model::names::{is_in, quoted, shorten};
 use crate::model::reasons::reason;
-use crate::model::section::{Section, set};
+use crate::model::section::{Section, Words, set};
 use crate::model::time::Time;
 
 /// Pound's default `Priority`, and the largest weight of a proxy's server.

@@ -5,8 +5,8 @@ mod obsolete;
 use obsolete::{Rewrite, raw_words, rewrite};
 
 use super::{CONFINED, Site, host_and_ports, replaced};
-use crate::model::agents::is_in;
-use crate::model::draft::Place;
+use crate::model::names::is_in;
+use crate::model::note::Place;
 use crate::read::text::uncommented;
 use crate::read::tree::absolute;
 

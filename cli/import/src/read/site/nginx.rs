@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
 
 use super::{CONFINED, Site, host_and_ports, replaced};
-use crate::model::agents::is_in;
-use crate::model::draft::Place;
+use crate::model::names::is_in;
+use crate::model::note::Place;
 use crate::read::File;
 use crate::read::tree::absolute;
 
@@ -312,7 +312,7 @@ fn adapt_file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
                 && *name != "ssl"
                 && !DIRECTIVES.lines().skip(1).flat_map(str::split_whitespace).any(is_known)
             {
-                seen.unknown.push((place.clone(), crate::model::draft::shorten(name)));
+                seen.unknown.push((place.clone(), crate::model::names::shorten(name)));
             }
             seen.in_http.extend((seen.blocks == ["http"]).then(|| (*name).to_owned()));
         }

@@ -4,8 +4,12 @@ use std::collections::BTreeSet;
 
 use super::{Program, Site};
 use crate::model::behaviour::Watch;
-use crate::model::draft::{Draft, Group, Member, Place, Service, Table, Words, listed, quoted};
+use crate::model::draft::{Draft, Table};
+use crate::model::group::{Group, Member, Service};
+use crate::model::names::{listed, quoted};
 use crate::model::network::Vip;
+use crate::model::note::Place;
+use crate::model::section::Words;
 
 /// Adds the service that runs the site's files to the draft, or completes the one that Heartbeat or
 /// Pacemaker named.

@@ -1,8 +1,8 @@
 //! Adapts `unbound.conf` and its includes.
 
 use super::{CONFINED, Site, replaced};
-use crate::model::agents::is_in;
-use crate::model::draft::Place;
+use crate::model::names::is_in;
+use crate::model::note::Place;
 use crate::read::text::uncommented;
 
 const FILES: &str =

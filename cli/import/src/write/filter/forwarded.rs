@@ -6,12 +6,12 @@ use std::net::IpAddr;
 use kodo_config::cluster::Endpoint;
 
 use super::Writer;
-use crate::model::draft::Weight;
 use crate::model::firewall::flatten::{Decision, judge};
 use crate::model::firewall::packets::{Field, Packets, TooComplex, overlap, without};
 use crate::model::firewall::ranges::{Ranges, network, number};
 use crate::model::firewall::{Hook, Rule, Verdict};
 use crate::model::network::Vip;
+use crate::model::note::Weight;
 
 /// The value of [`Field::Translated`] for a packet that still has its original destination.
 const UNTRANSLATED: u128 = 0;

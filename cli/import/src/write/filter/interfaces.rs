@@ -2,10 +2,11 @@
 
 use std::collections::BTreeSet;
 
-use crate::model::draft::{Draft, Place, Weight};
+use crate::model::draft::Draft;
 use crate::model::firewall::packets::Field;
 use crate::model::firewall::ranges::Ranges;
 use crate::model::firewall::{Chain, Interfaces, Rule, Verdict};
+use crate::model::note::{Place, Weight};
 use crate::write::network::Network;
 
 /// Restricts each rule's packets to the LANs of the interfaces that it names. Returns the

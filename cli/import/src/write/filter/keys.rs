@@ -1,8 +1,9 @@
 //! Writes a set of packets as the keys of a table.
 
-use crate::model::draft::{Words, listed, quoted};
 use crate::model::firewall::packets::{Field, Packets, TCP, UDP};
 use crate::model::firewall::ranges::Ranges;
+use crate::model::names::{listed, quoted};
+use crate::model::section::Words;
 
 /// A key with a TOML array of strings as its value; `None` if there are no values.
 pub(super) fn list(key: &'static str, values: &[String]) -> Option<(&'static str, String)> {

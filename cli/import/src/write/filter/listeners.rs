@@ -4,11 +4,11 @@
 use super::Writer;
 use super::forwarded::undecided;
 use crate::model::behaviour::Listener;
-use crate::model::draft::Weight;
 use crate::model::firewall::flatten::{Decision, judge};
 use crate::model::firewall::packets::{Field, TCP, TooComplex, UDP, without};
 use crate::model::firewall::ranges::Ranges;
 use crate::model::firewall::{Hook, Rule, Verdict};
+use crate::model::note::Weight;
 
 impl Writer<'_> {
     /// Returns the `new` decisions with rules added, so that each listener admits the same clients

@@ -6,12 +6,14 @@ use kodo_config::cluster::Endpoint;
 
 use super::forwarded::ForwardedPort;
 use super::{Writer, keys};
-use crate::model::draft::{Weight, Words, quoted};
 use crate::model::firewall::flatten::Decision;
 use crate::model::firewall::packets::{Field, Packets, TooComplex, common, overlap, without};
 use crate::model::firewall::ranges::{Ranges, number};
 use crate::model::firewall::{Hook, Rule, Verdict};
+use crate::model::names::quoted;
 use crate::model::network::Vip;
+use crate::model::note::Weight;
+use crate::model::section::Words;
 
 /// The hosts that appear as a VIP on its LAN, towards some destinations.
 struct SourceNat {

@@ -1,11 +1,12 @@
 //! Writes `[[filter.allow]]` and `[[filter.deny]]`.
 
 use super::{Writer, keys};
-use crate::model::draft::{Place, Weight, Words};
 use crate::model::firewall::flatten::Decision;
 use crate::model::firewall::packets::{Field, Packets, TCP, TooComplex, common, overlap, without};
 use crate::model::firewall::ranges::Ranges;
 use crate::model::firewall::{Chain, Hook, Rule, Verdict};
+use crate::model::note::{Place, Weight};
+use crate::model::section::Words;
 
 const VRRP: u128 = 112;
 const API_PORT: u128 = 5580;

@@ -5,8 +5,10 @@ use std::net::IpAddr;
 use super::subnet::is_unicast;
 use super::{Net, Network, Port, note_interface};
 use crate::model::balancer::{Balancer, Forward};
-use crate::model::draft::{Draft, Member, Weight};
+use crate::model::draft::Draft;
+use crate::model::group::Member;
 use crate::model::network::{Interface, Vip};
+use crate::model::note::Weight;
 
 /// The shortest prefix that is guessed to join a VIP with the nodes' addresses.
 const WIDEST_GUESS: u8 = 22;

@@ -4,8 +4,9 @@ use std::net::IpAddr;
 
 use super::subnet::is_unicast;
 use super::{Net, Network, Port, note_interface};
-use crate::model::draft::{Draft, Place};
+use crate::model::draft::Draft;
 use crate::model::network::{Medium, NodeAddress, Traffic};
+use crate::model::note::Place;
 
 /// Adds the operator's addresses, the heartbeat media and DRBD's addresses, in this order.
 pub(super) fn add(network: &mut Network, draft: &mut Draft) {

@@ -5,8 +5,10 @@ use std::net::IpAddr;
 
 use super::{Net, Network, Port};
 use crate::model::balancer::Forward;
-use crate::model::draft::{Draft, Member, Place};
+use crate::model::draft::Draft;
+use crate::model::group::Member;
 use crate::model::network::Route;
+use crate::model::note::Place;
 use crate::write::refused::{refusal, validate_nodes};
 
 /// Sets the default gateways: the operator's, those of the old files, or a guess.

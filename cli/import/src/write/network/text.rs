@@ -3,7 +3,7 @@
 use std::fmt::Write as _;
 
 use super::{End, Network, Port};
-use crate::model::draft::{listed, quoted};
+use crate::model::names::{listed, quoted};
 use crate::model::network::Interface;
 
 /// Prefix of a placeholder for an unknown MAC address.

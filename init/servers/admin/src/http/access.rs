@@ -10,12 +10,12 @@ use kodo_settings::admin::{TlsMode, TokenRole};
 use sha2::{Digest as _, Sha256};
 use tokio::time::sleep;
 
-use crate::app::{App, lock};
+use crate::app::App;
 use crate::events::Nuisance;
-use crate::http::gate::Peer;
+use crate::http::gate::{Peer, Transport};
 use crate::http::reply::Failure;
-use crate::http::serve::Transport;
 use crate::http::{auth, content_length, members};
+use crate::lock::lock;
 use crate::{Name, Token, limits};
 
 /// A person or program with a valid token. A viewer passes only with `GET`, so no route can forget

@@ -81,6 +81,15 @@ fn source(address: IpAddr) -> IpAddr {
     }
 }
 
+/// How a request arrived.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Transport {
+    Plain,
+    Tls,
+    /// From the notify process, on loopback.
+    Local,
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

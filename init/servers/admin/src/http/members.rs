@@ -14,7 +14,9 @@ use kodo_transport::http::{Bytes, Method, Request, StatusCode, header};
 use tokio::net::TcpStream;
 
 use crate::AdminConfig;
-use crate::app::{App, lock, uptime_ms};
+use crate::app::App;
+use crate::clock::uptime_ms;
+use crate::lock::lock;
 
 /// The response header that carries the challenge.
 pub(crate) const CHALLENGE: &str = "kodo-challenge";

@@ -100,3 +100,10 @@ impl IntoResponse for Failure {
         response
     }
 }
+
+pub(crate) type Answer<T> = Result<Json<T>, Failure>;
+
+pub(crate) fn done(result: Result<(), String>, hint: &str) -> Answer<()> {
+    let refused = |why| Failure::new(ErrorCode::Invalid, why, hint);
+    result.map(Json).map_err(refused)
+}

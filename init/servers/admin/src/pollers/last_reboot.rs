@@ -10,7 +10,9 @@ use kodo_api::{Event, EventKind};
 use kodo_node::fact::{Class, Level};
 use tokio::time::{Instant, sleep};
 
-use crate::app::{App, lock, now_ms};
+use crate::app::App;
+use crate::clock::now_ms;
+use crate::lock::lock;
 
 const PAUSE: Duration = Duration::from_secs(5);
 /// How long to wait for evidence before the cause is logged as unknown.

@@ -7,9 +7,9 @@ use kodo_engine::surface::Level;
 use kodo_node::fact::Class;
 use tokio::time::sleep;
 
-use crate::app::{App, lock};
-use crate::limits;
-use crate::pollers::proxies;
+use crate::app::App;
+use crate::lock::lock;
+use crate::{haproxy, limits};
 
 /// Below this percentage a limit is no longer near. Use often hovers at the threshold.
 const EASED: u64 = 75;
@@ -63,7 +63,7 @@ pub(crate) async fn watch(app: Arc<App>) {
             let is_its = |limit: &&Limit| {
                 limit.kind == LimitKind::Connections && limit.service == proxy.service
             };
-            match proxies::info(proxy).await {
+            match haproxy::info(proxy).await {
                 Some(info) => {
                     all.push(Limit::new(
                         LimitKind::Connections,

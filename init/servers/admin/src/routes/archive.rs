@@ -11,8 +11,10 @@ use kodo_api::{ArchiveStep, ErrorCode, VOLUME_ARCHIVE};
 use kodo_processes::admin::ToNode;
 use kodo_sealed::archive::LARGEST;
 
+use crate::app::App;
+use crate::http::access::Operator;
+use crate::http::extract::Sealed;
 use crate::http::reply::Failure;
-use crate::routes::{App, Operator, Sealed};
 
 pub(crate) fn routes() -> Router<Arc<App>> {
     Router::new().route(VOLUME_ARCHIVE, post(exchange).layer(DefaultBodyLimit::max(LARGEST)))

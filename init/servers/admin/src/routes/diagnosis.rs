@@ -15,14 +15,13 @@ use kodo_processes::admin::ToNode;
 use kodo_processes::streams::{CaptureTask, ConnectionsTask, RunTask};
 
 use crate::app::App;
+use crate::http::extract::{Parameters, Posted, Sealed, bad_request};
+use crate::http::gate::Transport;
 use crate::http::reply::Failure;
-use crate::http::serve::Transport;
+use crate::kernel::blocking;
 use crate::limits;
-use crate::routes::net;
-use crate::routes::observe::{Parameters, bad_request};
-use crate::routes::processes;
 use crate::routes::stream::Reader;
-use crate::routes::{Posted, Sealed};
+use crate::routes::{net, processes};
 
 const JSON_LINES: &str = "application/jsonl";
 
@@ -64,7 +63,7 @@ async fn capture(
     if let Some(why) = request.excess() {
         return Err(bad_request(why.to_owned()));
     }
-    let mut links = net::blocking(net::ports).await?;
+    let mut links = blocking(net::ports).await?;
     let names = |links: &[(String, u32)]| {
         links.iter().map(|(name, _)| name.clone()).collect::<Vec<_>>().join(", ")
     };

@@ -10,10 +10,12 @@ use kodo_api::{DISK_COMMAND, DISKS, ErrorCode, NodeDisk};
 use kodo_processes::admin::ToNode;
 use kodo_sealed::disks::LARGEST;
 
-use crate::app::lock;
-use crate::http::reply::{Failure, Json};
+use crate::app::App;
+use crate::http::access::Operator;
+use crate::http::extract::{Sealed, Shared};
+use crate::http::reply::{Answer, Failure, Json};
 use crate::limits;
-use crate::routes::{Answer, App, Operator, Sealed, Shared};
+use crate::lock::lock;
 
 pub(crate) fn routes() -> Router<Arc<App>> {
     Router::new()

@@ -12,10 +12,12 @@ use kodo_api::{self as api, ErrorCode, Install};
 use kodo_processes::admin::ToNode;
 use tokio::time::{sleep, timeout};
 
+use crate::app::App;
+use crate::http::access::{Operator, OperatorOrMember};
+use crate::http::extract::Sealed;
 use crate::http::members;
 use crate::http::reply::{Failure, Json};
 use crate::limits;
-use crate::routes::{App, Operator, OperatorOrMember, Sealed};
 
 pub(crate) fn routes() -> Router<Arc<App>> {
     Router::new()

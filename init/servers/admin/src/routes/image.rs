@@ -11,13 +11,14 @@ use kodo_processes::admin::{ImageStep, ToNode};
 use kodo_sealed::slot::SEALED_PART;
 use serde::Deserialize;
 
-use crate::http::reply::{Failure, Json};
-use crate::routes::{App, Member, Operator, Sealed};
+use crate::app::App;
+use crate::http::access::{Member, Operator};
+use crate::http::extract::Sealed;
+use crate::http::reply::{Answer, Failure, Json};
+use crate::reports::rollback;
 
 const IMAGE_STAYS: &str = "the node keeps its image; correct this and run `kodo update` again";
 const NODE_STAYS: &str = "`kodo status` shows the cause; --accept-outage reboots the node anyway";
-
-type Answer<T> = Result<Json<T>, Failure>;
 
 pub(crate) fn routes() -> Router<Arc<App>> {
     Router::new()
@@ -93,10 +94,4 @@ async fn ask(app: &App, step: ImageStep, bytes: Option<&[u8]>) -> Answer<()> {
 /// For nodes of earlier releases. Others read it in the sealed report.
 async fn own_rollback(State(app): State<Arc<App>>, _: Member) -> Json<Option<Rollback>> {
     Json(rollback(&app))
-}
-
-/// This node's last rollback, without what its services printed.
-pub(crate) fn rollback(app: &App) -> Option<Rollback> {
-    let own = app.node.told().slots.as_ref()?.rollbacks.first()?.clone();
-    Some(Rollback { output: String::new(), ..own })
 }

@@ -4,23 +4,18 @@ use std::io;
 use std::sync::Arc;
 
 use axum::extract::State;
-use kodo_api::{
-    BondMember, ErrorCode, LinkCounters, Net, NetLink, NetNeighbour, NetRoute, NicSettings, Vlan,
-};
+use kodo_api::{BondMember, LinkCounters, Net, NetLink, NetNeighbour, NetRoute, NicSettings, Vlan};
 use kodo_config::cluster::Mac;
 use kodo_sys::inventory::{self, Kind, Link};
 use kodo_sys::netlink::Route;
 use kodo_sys::{cmdline, ethtool};
-use tokio::sync::Semaphore;
-use tokio::time::timeout;
 
-use crate::app::lock;
+use crate::app::App;
+use crate::http::access::Operator;
 use crate::http::reply::{Failure, Json};
+use crate::kernel::blocking;
 use crate::limits;
-use crate::routes::{App, Operator};
-
-/// One thread at most waits for the kernel, whose lock a driver may hold for seconds.
-static READER: Semaphore = Semaphore::const_new(1);
+use crate::lock::lock;
 
 /// Handles `GET /v1/net`: the kernel's view, with each link's queues and the BGP sessions added.
 pub(crate) async fn show(_: Operator, State(app): State<Arc<App>>) -> Result<Json<Net>, Failure> {
@@ -49,20 +44,6 @@ pub(crate) async fn filter(_: Operator, State(app): State<Arc<App>>) -> Json<kod
 pub(crate) fn ports() -> io::Result<Vec<(String, u32)>> {
     let links = inventory::links(&mut Route::open(limits::FILE_TIMEOUT)?)?;
     Ok(links.into_iter().filter_map(|link| Some((link.alias?, link.state.index))).collect())
-}
-
-/// Runs a function that asks the kernel about links.
-pub(crate) async fn blocking<T: Send + 'static>(read: fn() -> io::Result<T>) -> Result<T, Failure> {
-    let read = async {
-        let permit = READER.acquire().await.map_err(io::Error::other)?;
-        tokio::task::spawn_blocking(move || (read(), permit).0).await?
-    };
-    let result =
-        timeout(limits::FILE_TIMEOUT, read).await.unwrap_or_else(|error| Err(error.into()));
-    result.map_err(|error| {
-        let why = format!("the kernel's links cannot be read: {error}");
-        Failure::new(ErrorCode::Unavailable, why, "a NIC may be resetting: try again")
-    })
 }
 
 /// Reads the links, routes and neighbours from the kernel. Also returns the kernel's index of each

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use axum::Router;
-use axum::extract::{FromRequestParts, Query, State};
+use axum::extract::State;
 use axum::http::header;
-use axum::http::request::Parts;
 use axum::response::IntoResponse;
 use axum::routing::{get, post};
 use kodo_api::{self as api, ErrorCode, EventKind, Failover};
@@ -15,16 +14,15 @@ use kodo_node::fact::Class;
 use kodo_settings::admin::TokenRole;
 use kodo_simulation::{Action, Event, Future};
 use serde::Deserialize;
-use serde::de::DeserializeOwned;
 
-use crate::app::{App, lock};
+use crate::app::App;
 use crate::http::access::{Operator, User};
-use crate::http::reply::{Failure, Json};
-use crate::pollers::reports;
-use crate::routes::net;
-use crate::routes::{Answer, Shared};
-use crate::stores::load;
-use crate::{limits, metrics};
+use crate::http::extract::{Parameters, Shared, bad_request};
+use crate::http::reply::{Answer, Failure, Json};
+use crate::kernel::blocking;
+use crate::lock::lock;
+use crate::pollers::load;
+use crate::{limits, metrics, reports};
 
 pub(crate) fn routes() -> Router<Arc<App>> {
     Router::new()
@@ -36,29 +34,11 @@ pub(crate) fn routes() -> Router<Arc<App>> {
             api::HISTORY,
             get(async |State(app): Shared, _: Operator| Json(lock(&app.history).all.clone())),
         )
-        .route(api::MACHINE, get(async |_: Operator| net::blocking(load::machine).await.map(Json)))
+        .route(api::MACHINE, get(async |_: Operator| blocking(load::machine).await.map(Json)))
         .route(api::SIMULATE, get(simulate))
         .route(api::METRICS, get(metrics))
         .route(api::ALERT_TEST, post(test_alert))
         .route(reports::PATH, get(reports::answer))
-}
-
-/// The parameters in a request's query.
-pub(crate) struct Parameters<T>(pub(crate) T);
-
-impl<T: DeserializeOwned, S: Sync> FromRequestParts<S> for Parameters<T> {
-    type Rejection = Failure;
-
-    async fn from_request_parts(parts: &mut Parts, _: &S) -> Result<Self, Failure> {
-        Query::try_from_uri(&parts.uri)
-            .map(|Query(all)| Parameters(all))
-            .map_err(|why| bad_request(why.body_text()))
-    }
-}
-
-/// A 400 response for an invalid parameter.
-pub(crate) fn bad_request(why: String) -> Failure {
-    Failure::new(ErrorCode::BadRequest, why, "docs/openapi.json lists the parameters")
 }
 
 #[derive(Deserialize)]
@@ -216,7 +196,7 @@ async fn simulate(
 async fn metrics(State(app): Shared, _: Operator) -> Result<impl IntoResponse, Failure> {
     app.catch_up().await;
     let status = app.status().await?;
-    let machine = net::blocking(load::machine).await.ok();
+    let machine = blocking(load::machine).await.ok();
     let failovers = failovers(&app);
     let counts = lock(&app.journal).failovers.clone();
     let disks = &lock(&app.node.disks).all;

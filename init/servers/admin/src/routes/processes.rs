@@ -5,7 +5,7 @@ use std::path::Path;
 
 use kodo_api::{ErrorCode, Process, Processes};
 
-use crate::app::uptime_ms;
+use crate::clock::uptime_ms;
 use crate::http::access::Operator;
 use crate::http::reply::{Failure, Json};
 

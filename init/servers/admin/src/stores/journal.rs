@@ -5,25 +5,20 @@
 //! from before the clock was set get the right time afterwards.
 
 use std::collections::{BTreeMap, VecDeque};
-use std::sync::Arc;
 
 use kodo_api::{self as api, Event, EventKind};
-use kodo_node::io::{LogLine, Reply, Request};
+use kodo_node::io::LogLine;
 use kodo_processes::admin::JOURNAL;
 use serde::{Deserialize, Serialize};
-use tokio::time::{Instant, sleep};
 
-use crate::app::{App, lock, now_ms, uptime_ms};
+use crate::clock::{now_ms, uptime_ms};
+use crate::pollers::journal::OUTPUT_ROOM;
 use crate::{AdminConfig, limits};
 
 /// A larger change of the boot's time of day means that the clock was set.
 const STEP_MS: u64 = 200;
 /// The first bytes of stored events.
 const FORMAT: &str = "kodo events 1";
-/// The first bytes of the services' output, which gets the room after the events.
-const OUTPUT_FORMAT: &str = "kodo output 1";
-/// The least of that room.
-const OUTPUT_ROOM: usize = 16 << 10;
 
 /// The events of one boot of one node. Their `time_ms` is the uptime.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -75,7 +70,7 @@ pub(crate) struct Journal {
     /// Events that are kept of each node.
     room: usize,
     /// Counts the changes.
-    version: u64,
+    pub(crate) version: u64,
     /// The failovers to this node since its boot, by group.
     pub(crate) failovers: BTreeMap<String, u64>,
 }
@@ -97,7 +92,7 @@ impl Journal {
     }
 
     /// Takes the time of day of this node's boot, as its clock has it now.
-    fn set_clock(&mut self, booted_ms: u64) {
+    pub(crate) fn set_clock(&mut self, booted_ms: u64) {
         let old = self.own().booted_ms;
         if old.abs_diff(booted_ms) > STEP_MS {
             for run in self.runs.iter_mut().filter(|run| run.follows_clock) {
@@ -107,7 +102,7 @@ impl Journal {
         }
     }
 
-    fn add_own(&mut self, lines: &[LogLine]) {
+    pub(crate) fn add_own(&mut self, lines: &[LogLine]) {
         let mut run = self.own().part(|_| false);
         for line in lines.iter().filter(|line| line.seq >= self.runs[0].next()) {
             let plain = api::LogLine::from(line);
@@ -190,7 +185,7 @@ impl Journal {
     }
 
     /// The newest events for the state partition, as many as fit.
-    fn encode(&self, cluster: &str) -> Vec<u8> {
+    pub(crate) fn encode(&self, cluster: &str) -> Vec<u8> {
         let sizes = std::iter::successors(Some(limits::STORED_EVENTS), |count| {
             Some(count / 2).filter(|half| *half > 0)
         });
@@ -210,7 +205,7 @@ impl Journal {
     }
 
     /// Adds stored events. Returns the bytes that follow them, unless they are of another cluster.
-    fn restore<'b>(&mut self, cluster: &str, bytes: &'b [u8]) -> Option<&'b [u8]> {
+    pub(crate) fn restore<'b>(&mut self, cluster: &str, bytes: &'b [u8]) -> Option<&'b [u8]> {
         let stored = postcard::take_from_bytes::<(&str, &str, Vec<Run>)>(bytes).ok();
         let ((.., mut runs), rest) =
             stored.filter(|((format, of, _), _)| (*format, *of) == (FORMAT, cluster))?;
@@ -225,60 +220,6 @@ impl Journal {
         }
         runs.into_iter().for_each(|run| self.merge(run, false));
         Some(rest)
-    }
-}
-
-impl App {
-    /// Fetches this node's new events from PID 1.
-    pub(crate) async fn catch_up(&self) {
-        loop {
-            let from = {
-                let mut journal = lock(&self.journal);
-                journal.set_clock(now_ms().saturating_sub(uptime_ms()));
-                journal.own().next()
-            };
-            let Ok(Reply::Log { lines, .. }) = self.node.ask(Request::Log { from }).await else {
-                return;
-            };
-            lock(&self.journal).add_own(&lines);
-            if !lines.is_full() {
-                return;
-            }
-        }
-    }
-}
-
-/// Collects this node's events for ever, and has them and the services' output stored if there is a
-/// state partition.
-pub(crate) async fn collect(app: Arc<App>) {
-    // The versions that were stored last, and when. Nothing is written before the old events were
-    // read.
-    let mut stored = None;
-    while app.config().boot != 0 {
-        sleep(limits::REPORT).await;
-        app.catch_up().await;
-        let AdminConfig { cluster, node, .. } = &*app.config();
-        if let Some(bytes) = lock(&app.node.stored).take() {
-            let rest = lock(&app.journal).restore(cluster, &bytes);
-            if let Some(Ok((OUTPUT_FORMAT, lines))) = rest.map(postcard::from_bytes) {
-                lock(&app.node.output).keep(lines);
-            }
-            stored = Some(((0, 0), Instant::now()));
-        }
-        let events = lock(&app.journal).version;
-        let output = lock(&app.node.output).version;
-        let is_due = |((old_events, old_output), at): ((u64, u64), Instant)| {
-            (old_events != events && at.elapsed() >= limits::STORE)
-                || (old_output != output && at.elapsed() >= limits::STORE_OUTPUT)
-        };
-        if stored.is_some_and(is_due) {
-            let mut bytes = lock(&app.journal).encode(cluster);
-            let room = JOURNAL - bytes.len() - 2 * OUTPUT_FORMAT.len();
-            let lines = lock(&app.node.output).copy(node, (0, 0), true, room).kept;
-            bytes.extend(postcard::to_allocvec(&(OUTPUT_FORMAT, lines)).unwrap_or_default());
-            app.node.store(&bytes).await;
-            stored = Some(((events, output), Instant::now()));
-        }
     }
 }
 

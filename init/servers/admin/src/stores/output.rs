@@ -10,7 +10,7 @@ use std::os::fd::OwnedFd;
 
 use kodo_api::{KeptLine, Output, OutputLine};
 
-use crate::app::{now_ms, uptime_ms};
+use crate::clock::{now_ms, uptime_ms};
 use crate::limits;
 
 #[derive(Debug)]

@@ -3,11 +3,11 @@
 use super::Sets;
 use super::syntax::{Item, Statement};
 use super::values::{self, Element};
-use crate::model::agents::is_in;
 use crate::model::firewall::packets::Field;
 use crate::model::firewall::ranges::Ranges;
 use crate::model::firewall::rule::Subject;
 use crate::model::firewall::{Rule, Verdict};
+use crate::model::names::is_in;
 use crate::read::firewall::RULES;
 
 /// Words that begin a verdict.

@@ -3,7 +3,7 @@
 use std::iter::Peekable;
 use std::str::CharIndices;
 
-use crate::model::draft::Place;
+use crate::model::note::Place;
 use crate::read::File;
 
 /// Limit of nested blocks.

@@ -2,7 +2,7 @@
 
 use super::Sets;
 use super::syntax::{Item, Statement};
-use crate::model::agents::is_in;
+use crate::model::names::is_in;
 
 /// One element of a set or map.
 #[derive(Clone, Debug, Default)]

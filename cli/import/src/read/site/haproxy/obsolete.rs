@@ -1,6 +1,6 @@
 //! Syntax that HAProxy 2.6 or 3.0 refuses.
 
-use crate::model::agents::is_in;
+use crate::model::names::is_in;
 
 /// Directives without a certain equivalent.
 const REMOVED: &str = "block appsession reqadd reqdel reqidel reqrep reqirep reqdeny reqideny reqallow reqiallow reqpass reqipass \

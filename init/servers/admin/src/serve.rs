@@ -16,23 +16,14 @@ use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::{sleep, timeout};
 
-use crate::app::{Tls, lock};
+use crate::app::{App, Tls};
 use crate::events::{Nuisance, log_to_console};
-use crate::http::gate::{Connections, Peer};
-use crate::limits;
-use crate::routes::{self, App};
+use crate::http::gate::{Connections, Peer, Transport};
+use crate::lock::lock;
+use crate::{limits, routes};
 
 /// The first byte of a TLS handshake (RFC 8446, 5.1). No HTTP request begins with it.
 const HANDSHAKE: u8 = 22;
-
-/// How a request arrived.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Transport {
-    Plain,
-    Tls,
-    /// From the notify process, on loopback.
-    Local,
-}
 
 /// Starts to serve every address, in the background.
 pub(crate) fn start(app: &Arc<App>) {

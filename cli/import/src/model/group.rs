@@ -2,8 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use super::{Place, Words};
 use crate::model::network::Vip;
+use crate::model::note::Place;
+use crate::model::section::Words;
 use crate::model::storage::Volume;
 use crate::model::time::Time;
 

@@ -4,26 +4,27 @@
 //! any data. A report is sealed with a key that is derived from the cluster key, as the answer to
 //! one random request.
 
-use std::collections::BTreeMap;
 use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 
 use axum::extract::State;
-use kodo_api::{self as api, GroupState, NodeReport};
+use kodo_api::{self as api, GroupState, NodeReport, Rollback};
 use kodo_sealed::{open_report, seal_report};
 use kodo_sys::machine::random;
 use serde::{Deserialize, Serialize};
 use tokio::time::{sleep, timeout};
 
-use crate::app::{App, lock, now_ms, uptime_ms};
+use crate::app::App;
+use crate::clock::{now_ms, uptime_ms};
+use crate::haproxy::Used;
 use crate::http::access::Member;
+use crate::http::extract::{Parameters, Shared};
 use crate::http::members;
 use crate::http::reply::Failure;
+use crate::lock::lock;
 use crate::node::NoAnswer;
-use crate::pollers::proxies::{self, Used};
-use crate::routes::Shared;
-use crate::routes::observe::Parameters;
 use crate::stores::journal::Run;
+use crate::stores::reports::Newest;
 use crate::{Name, limits};
 
 /// `GET`: a sealed [`Report`]. For other nodes.
@@ -61,90 +62,6 @@ struct Report {
     all_problems: Option<Vec<api::Problem>>,
 }
 
-/// What is kept of a node's newest report.
-#[derive(Debug)]
-struct Newest {
-    state: NodeReport,
-    /// This node's uptime when it arrived.
-    arrived: u64,
-    /// How far that node's clock is ahead.
-    ahead: i64,
-    used: Used,
-    problems: Vec<api::Problem>,
-    signs_requests: bool,
-}
-
-impl Newest {
-    fn is_fresh(&self) -> bool {
-        uptime_ms() < self.arrived + limits::FRESH_MS
-    }
-}
-
-/// The newest report of each other node, by the node's name.
-#[derive(Debug, Default)]
-pub(crate) struct Reports(BTreeMap<String, Newest>);
-
-impl Reports {
-    /// Whether a node is known to run 0.5.0 or later.
-    pub(crate) fn signs_requests(&self, node: &str) -> bool {
-        self.0.get(node).is_some_and(|newest| newest.signs_requests)
-    }
-
-    pub(crate) fn all(&self) -> impl Iterator<Item = (String, NodeReport)> {
-        self.0.iter().map(|(name, Newest { state, arrived, .. })| {
-            (
-                name.clone(),
-                NodeReport { age_ms: uptime_ms().saturating_sub(*arrived), ..state.clone() },
-            )
-        })
-    }
-
-    /// Adds the problems of the other live nodes to a status that has been judged.
-    pub(crate) fn add_problems(&self, status: &mut api::Status) {
-        for (name, newest) in &self.0 {
-            match status.nodes.iter().find(|node| node.name == *name).map(|node| node.role) {
-                None | Some(api::ClusterRole::Dead) => {}
-                Some(_) if newest.is_fresh() => {
-                    status.add_report(name, &newest.problems);
-                    status.add_replicas(name, &newest.state.volumes);
-                }
-                Some(_) => {
-                    let text = format!(
-                        "the API of {name} does not answer: its problems are unknown, and it may send no alerts"
-                    );
-                    status.add_problem(api::Reason::NoReport.of("", text).at(name));
-                }
-            }
-        }
-    }
-
-    /// Adds the other nodes' clocks, degraded bonds, rollbacks and proxied connections to a status.
-    pub(crate) fn complete(&self, status: &mut api::Status) {
-        for node in status.nodes.iter_mut().filter(|node| node.role != api::ClusterRole::Dead) {
-            let Some(newest @ Newest { state: report, ahead, .. }) = self.0.get(&node.name) else {
-                continue;
-            };
-            node.clock_ahead_ms = Some(*ahead);
-            if newest.is_fresh() {
-                let is_there = |group: &str| {
-                    status.groups.iter().any(|known| known.name == group && known.is_on(&node.name))
-                };
-                for route in status
-                    .balancers
-                    .iter_mut()
-                    .filter(|balancer| balancer.proxy && is_there(&balancer.group))
-                {
-                    proxies::add_use(route, &newest.used);
-                }
-                node.degraded_bonds.clone_from(&report.degraded_bonds);
-                if let Some(slots) = &mut status.image {
-                    slots.rollbacks.extend(report.rollback.clone());
-                }
-            }
-        }
-    }
-}
-
 /// Builds this node's report: the state that the other nodes cannot observe themselves.
 pub(crate) fn own(app: &App, status: &api::Status) -> NodeReport {
     let members = status.groups.iter().flat_map(|group| &group.members);
@@ -164,7 +81,7 @@ pub(crate) fn own(app: &App, status: &api::Status) -> NodeReport {
         load: lock(&app.history).newest(&status.node),
         overload: overload.map(|problem| problem.text.clone()).collect(),
         degraded_bonds,
-        rollback: crate::routes::image::rollback(app),
+        rollback: crate::reports::rollback(app),
     }
 }
 
@@ -288,4 +205,10 @@ pub(crate) async fn poll(app: Arc<App>, (name, addresses): (Name, Vec<IpAddr>)) 
             );
         }
     }
+}
+
+/// This node's last rollback, without what its services printed.
+pub(crate) fn rollback(app: &App) -> Option<Rollback> {
+    let own = app.node.told().slots.as_ref()?.rollbacks.first()?.clone();
+    Some(Rollback { output: String::new(), ..own })
 }

@@ -4,7 +4,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 /// Longest name in a cluster file.
-pub(super) const NAME_MAX: usize = kodo_engine::limits::NAME;
+pub(crate) const NAME_MAX: usize = kodo_engine::limits::NAME;
 
 /// The closest valid name for the cluster file.
 pub(crate) fn tidy(written: &str) -> String {
@@ -18,7 +18,7 @@ pub(crate) fn tidy(written: &str) -> String {
 }
 
 /// The name itself, or with the first number appended that makes it unique.
-pub(super) fn unused(name: &str, taken: impl Fn(&str) -> bool) -> String {
+pub(crate) fn unused(name: &str, taken: impl Fn(&str) -> bool) -> String {
     let mut unused = name.to_owned();
     let mut count = 1_usize;
     while taken(&unused) {
@@ -60,4 +60,9 @@ pub(crate) fn is_made_of(word: &str, more: &str) -> bool {
 /// The beginning of a word, for messages.
 pub(crate) fn shorten(word: &str) -> String {
     word.chars().take(NAME_MAX * 2).collect()
+}
+
+/// Whether a word is in a list of words separated by spaces.
+pub(crate) fn is_in(list: &str, word: &str) -> bool {
+    list.split(' ').any(|known| known == word)
 }

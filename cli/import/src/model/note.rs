@@ -1,0 +1,100 @@
+//! What the importer reports about a line of the old files.
+
+use std::fmt;
+
+/// The place of a directive in a file.
+#[derive(Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Place {
+    pub(crate) file: String,
+    pub(crate) line: usize,
+}
+
+impl Place {
+    pub(crate) fn new(file: &str, line: usize) -> Self {
+        Self { file: file.to_owned(), line }
+    }
+}
+
+impl fmt::Display for Place {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}:{}", self.file, self.line)
+    }
+}
+
+/// Importance of a note; the most important come first.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Weight {
+    /// A group would not survive the loss of a node.
+    NoFailover,
+    /// Packets pass that the old firewall may have dropped.
+    Opened,
+    /// An address or service is missing now, or will not work as before.
+    Lost,
+    /// A rule that had an effect in the old cluster cannot be carried over.
+    Dropped,
+    /// The files lack something, and it was guessed.
+    Guessed,
+    /// A setting has another form, or another effect.
+    Different,
+    /// A setting was not carried over, which changes nothing.
+    Unneeded,
+}
+
+/// A directive that was not carried over, or was changed.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Note {
+    pub(crate) weight: Weight,
+    pub(crate) place: Place,
+    pub(crate) what: String,
+    pub(crate) why: String,
+}
+
+impl Note {
+    /// The heading under which this note is listed. Notes of the same importance share it.
+    #[must_use]
+    pub fn heading(&self) -> &'static str {
+        match self.weight {
+            Weight::NoFailover => "What would not fail over",
+            Weight::Opened => "What the new cluster would allow beyond the old firewall",
+            Weight::Lost => "What the new cluster would no longer do",
+            Weight::Dropped => "Settings and constraints that no longer apply",
+            Weight::Guessed => "Guessed",
+            Weight::Different => "Works differently",
+            Weight::Unneeded => "Not needed",
+        }
+    }
+}
+
+impl fmt::Display for Note {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}: {}: {}", self.place, self.what, self.why)
+    }
+}
+
+/// Why the files cannot become a cluster file.
+#[derive(Clone, Debug)]
+pub struct Fault {
+    place: Option<Place>,
+    what: String,
+    next: String,
+}
+
+impl Fault {
+    pub(crate) fn new(place: &Place, what: impl Into<String>, next: impl Into<String>) -> Self {
+        Self { place: Some(place.clone()), ..Self::of_all(what, next) }
+    }
+
+    /// A fault without a single line as its cause.
+    pub(crate) fn of_all(what: impl Into<String>, next: impl Into<String>) -> Self {
+        Self { place: None, what: what.into(), next: next.into() }
+    }
+}
+
+impl fmt::Display for Fault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if let Some(place) = &self.place {
+            write!(f, "{place}: ")?;
+        }
+        write!(f, "{}; {}", self.what, self.next)
+    }
+}

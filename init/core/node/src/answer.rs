@@ -1,0 +1,21 @@
+//! The result of an operator's request.
+
+use core::fmt::Write as _;
+
+use kodo_engine::MoveBlocker;
+use kodo_engine::surface::Ack;
+
+use crate::io::Refused;
+
+/// The result of a request. [`crate::Node::reply`] makes the reply from it.
+#[derive(Clone, Copy, Debug)]
+pub struct Answer(pub(crate) What);
+
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum What {
+    Status,
+    Log { from: u64 },
+    Ok(Ack),
+    Open(Ack, MoveBlocker),
+    Refused(Refused),
+}
