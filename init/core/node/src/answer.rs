@@ -1,7 +1,5 @@
 //! The result of an operator's request.
 
-use core::fmt::Write as _;
-
 use kodo_engine::MoveBlocker;
 use kodo_engine::surface::Ack;
 

@@ -46,9 +46,8 @@ fn decoded(code: u8) -> Reason {
 }
 
 impl Node {
-    /// Why a service does not run here. The failure is returned until the service is ready, or until
-    /// its group is stopped
-    /// here without a ban. Call this every second.
+    /// Why a service does not run here. The failure is returned until the service is ready, or
+    /// until its group is stopped here without a ban. Call this every second.
     pub fn poll_failure(&mut self, service: ServiceId) -> Option<Failure> {
         let resource = self.resource_of(Target::Service(service))?;
         let (id, _) = (0..)

@@ -2,8 +2,6 @@
 //!
 //! Owns the types only. Durations are ages or uptimes on this node's clock.
 
-use core::fmt::Write as _;
-
 use alloc::vec::Vec;
 use heapless::String;
 use kodo_engine::placement::{Nodes, State};

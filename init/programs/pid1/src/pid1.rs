@@ -8,64 +8,45 @@
 //! Each source gives at most one input per turn, so a flood on one of them cannot starve the
 //! others. A turn handles at most [`kodo_sys::poll::EVENTS`] sources before it runs the timers.
 
-mod admin;
-mod balancer;
-mod bgp;
-mod dhcp;
-mod disk;
+mod changes;
 mod dispatch;
-mod events;
 mod faults;
 mod fence;
-mod files;
-mod filter;
-mod gate;
-mod lines;
+mod machine;
 mod missing;
-mod nics;
-mod observers;
-mod panel;
+mod monitoring;
+mod network;
 mod perform;
 mod poll_source;
-mod ports;
 mod processes;
-mod proxy;
-mod reload;
 mod services;
-mod slots;
-mod stalls;
 mod storage;
 mod supervise;
-mod trial;
-mod versions;
-mod volume;
-mod watchdog;
 
 use std::os::fd::OwnedFd;
 use std::time::Duration;
 
-use kodo_api::{Device, Reason};
-use kodo_engine::surface::Level;
+use kodo_api::Reason;
 use kodo_node::Node;
 use kodo_node::fact::Class;
-use kodo_node::io::{Halt, Input, Request, Token, Unserved};
-use kodo_node::status::Name;
+use kodo_node::io::{Halt, Input, Request, Token};
+use kodo_processes::Process;
 use kodo_processes::admin::ActiveConfiguration;
+use kodo_processes::plan::Plan;
 use kodo_sys::netlink::Events;
 use kodo_sys::poll::{Interest, Poller, Ready};
 use kodo_sys::signal::{Signal, SignalFd};
 use kodo_sys::{AsFd, BorrowedFd, Result, clock};
 
-use self::gate::Gate;
-use self::lines::Lines;
+use self::changes::Changes;
+use self::faults::Faults;
+use self::machine::Machine;
+use self::monitoring::Monitoring;
+use self::network::Network;
 use self::poll_source::PollSource;
-
-use self::ports::Ports;
-
 pub(crate) use self::processes::Processes;
-use self::reload::Reload;
-use kodo_processes::Process;
-use kodo_processes::plan::Plan;
+use self::services::Services;
+use self::storage::Storage;
 
 /// Token of this process's own requests. The admin child uses smaller ones.
 const OWN_TOKEN: Token = Token(u32::MAX);
@@ -98,50 +79,23 @@ pub(crate) struct Parts {
     pub(crate) running: core::result::Result<OwnedFd, String>,
 }
 
-/// The state of the loop.
+/// The state of the loop. Each of its last six parts is private to its module.
 pub(crate) struct Pid1 {
-    start: Duration,
     plan: Plan,
     node: Box<Node>,
     poller: Poller,
     timer: clock::Timer,
     signals: SignalFd,
-    links: Events,
-    ports: Ports,
-    lines: Lines,
-    gate: Gate,
-    filter: filter::Filter,
-    bgp: kodo_processes::bgp::Sessions,
-    /// The state of the real servers, as the balancer helper and the proxy helper report it.
-    servers: [Vec<(Name, Unserved)>; 2],
-    slots: Option<slots::Disk>,
-    /// The state of the image as the admin child knows it.
-    told_slots: Option<kodo_api::Slots>,
-    told_proxies: Option<kodo_processes::proxy::Situation>,
-    volumes: Option<volume::Volumes>,
-    balancers: Option<balancer::Balancers>,
-    served: Option<String>,
-    observers: observers::Observers,
-    processes: Processes,
-    faults: faults::Faults,
-    services: services::Services,
-    trial: trial::Trial,
-    versions: versions::Versions,
-    /// Whether all drivers are loaded, so that helpers may look for their disks.
-    has_drivers: bool,
-    /// Devices of this machine.
-    devices: Vec<Device>,
-    disks: storage::Disks,
-    reload: Reload,
-    watchdog: Option<watchdog::Watchdog>,
-    lacks_named_watchdog: bool,
+    /// When the checks that no event causes are due.
     checks_due: Duration,
-    stalls: stalls::Stalls,
-    panel: panel::Panel,
-    /// Whether the first VIP is still to be bound, which the log reports.
-    booting: bool,
-    /// The newest request to bind a VIP. The net helper answers removals in the same way.
-    binding: Option<Token>,
+    processes: Processes,
+    faults: Faults,
+    services: Services,
+    machine: Machine,
+    network: Network,
+    storage: Storage,
+    changes: Changes,
+    monitoring: Monitoring,
 }
 
 impl Pid1 {
@@ -165,47 +119,24 @@ impl Pid1 {
             }
         }
         let mut pid1 = Pid1 {
-            start: parts.start,
-            ports: Ports::new(&parts.plan),
-            lines: Lines::new(&parts.plan),
-            gate: Gate::new(),
-            bgp: Default::default(),
-            servers: Default::default(),
-            filter: filter::Filter::new(&parts.plan),
+            faults: Faults::default(),
+            services: Services::default(),
+            machine: Machine::new(parts.start),
+            network: Network::new(&parts.plan, &parts.processes, links),
+            storage: Storage::new(&parts.plan, &parts.processes, parts.image, parts.served),
+            changes: Changes::new(parts.active, parts.running),
+            monitoring: Monitoring::default(),
             plan: parts.plan,
             node: parts.node,
             poller,
             timer,
             signals: parts.signals,
-            links,
-            slots: parts.image.map(slots::Disk::new),
-            told_slots: None,
-            told_proxies: None,
-            volumes: parts.processes.runs(Process::Volume).then(volume::Volumes::default),
-            balancers: parts.processes.runs(Process::Balancer).then(balancer::Balancers::new),
-            served: parts.served,
-            observers: observers::Observers::default(),
-            processes: parts.processes,
-            faults: faults::Faults::default(),
-            services: services::Services::default(),
-            trial: trial::Trial::default(),
-            versions: versions::Versions::default(),
-            has_drivers: false,
-            devices: Vec::new(),
-            disks: storage::Disks::default(),
-            reload: Reload::new(parts.active, parts.running),
-            watchdog: None,
-            lacks_named_watchdog: false,
             checks_due: Duration::ZERO,
-            stalls: stalls::Stalls::new(),
-            panel: panel::Panel::default(),
-            booting: true,
-            binding: None,
+            processes: parts.processes,
         };
-        pid1.reload.partition.optional = pid1.plan.state_is_optional;
         pid1.set_up_proxies();
         pid1.start_processes();
-        if pid1.balancers.is_some() || pid1.filter.joins_at.is_some() {
+        if pid1.network.has_connection_table() {
             pid1.update_loading();
         }
         for (class, text) in &parts.notes {
@@ -238,10 +169,8 @@ impl Pid1 {
             .node
             .poll_deadline()
             .min(supervision)
-            .min(self.lines.deadline())
-            .min(self.ports.deadline())
-            .min(self.reload.files.deadline())
-            .min(self.balancers.as_ref().map_or(Duration::MAX, balancer::Balancers::deadline))
+            .min(self.network.deadline())
+            .min(self.changes.files.deadline())
             .min(self.checks_due);
         self.timer.arm(due)?;
         self.poller.wait(ready, None)?;
@@ -269,12 +198,12 @@ impl Pid1 {
         self.end_balancer_waits(now);
         self.drive_reloads(now);
         self.drive_versions();
-        self.hurry_links(now);
+        self.poll_carriers(now);
         self.explain_stall(now);
         self.watch_watchdog(now);
         if now >= self.checks_due {
             self.checks_due = now + CHECKS;
-            self.stalls.sample();
+            self.machine.stalls.sample();
             self.ping(now);
             self.watch_missing(now);
             self.watch_bonds(now);
@@ -303,21 +232,6 @@ impl Pid1 {
 
     fn note(&mut self, class: &Class, text: &str) {
         self.give(Input::Note(class, text));
-    }
-
-    /// Stores the balancer or proxy helper's report on its real servers, and passes the reports of
-    /// both helpers to the node.
-    fn take_servers(&mut self, helper: Process, report: Vec<(Name, Unserved)>) {
-        self.servers[usize::from(helper == Process::Proxy)] = report;
-        self.give(Input::Servers(&self.servers.concat()));
-    }
-
-    /// Tells the node whether it must wait for files or for the connection table before it joins.
-    fn update_loading(&mut self) {
-        let table = self.balancers.as_ref().is_some_and(balancer::Balancers::delays_join)
-            || self.filter.joins_at.is_some();
-        self.node.files_loading(clock::boottime(), table || self.loads_files());
-        self.drain();
     }
 
     fn signal(&mut self) {

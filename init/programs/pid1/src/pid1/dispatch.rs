@@ -5,8 +5,7 @@ use std::path::Path;
 
 use kodo_api::Reason;
 use kodo_node::fact::Class;
-use kodo_node::io::Input;
-use kodo_node::io::Speaker;
+use kodo_node::io::{Input, Speaker};
 use kodo_processes::Process;
 use kodo_processes::balancer::ToBalancer;
 use kodo_processes::fence::ToFence;
@@ -41,8 +40,8 @@ impl Pid1 {
                 send(to, &ToFence::Setup(duties.fences.clone()), None)
             }
             Process::Dhcp => {
-                let (socket, mac) = self.ports.dhcp()?;
-                send(to, &(&self.plan.node, mac, self.ports.lease_end), Some(socket.as_fd()))
+                let (socket, mac, lease_end) = self.network.ports.dhcp()?;
+                send(to, &(&self.plan.node, mac, lease_end), Some(socket.as_fd()))
             }
             Process::Checker if self.processes.runs(Process::Balancer) => seqpacket::pair()
                 .and_then(|(helper, checker)| {
@@ -69,7 +68,7 @@ impl Pid1 {
                 .send(duties.settings.get(&process)?, None)
                 .and_then(|()| send(to, &self.is_gateway(), None)),
             Process::Notify => {
-                let facts = (self.ports.leased, self.observers.clock_set_back);
+                let facts = (self.network.ports.leased(), self.machine.clock_set_back());
                 to.send(duties.settings.get(&process)?, None).and_then(|()| send(to, &facts, None))
             }
             _ => to.send(duties.settings.get(&process)?, None),
@@ -83,8 +82,8 @@ impl Pid1 {
                 self.set_fault(Reason::Setup, "the balancers", None);
                 self.resume_balancer();
             }
-            Process::Disk if self.has_drivers => self.find_state(),
-            Process::Slots if self.has_drivers => self.find_slots(),
+            Process::Disk if self.machine.has_drivers() => self.find_state(),
+            Process::Slots if self.machine.has_drivers() => self.find_slots(),
             Process::Storage => self.set_up_storage(),
             Process::Files => self.resume_files(),
             Process::Proxy => self.resume_proxies(),
@@ -103,7 +102,7 @@ impl Pid1 {
                 self.publish_devices();
                 self.publish_disks();
                 self.publish_bonds();
-                self.ports.nics.indices().for_each(|nic| self.steer(nic));
+                self.steer_all();
                 self.publish_peerings();
                 self.faults.is_unpublished = !self.faults.all().is_empty();
                 self.send_admin_settings();
@@ -168,7 +167,7 @@ impl Pid1 {
     /// Receives and handles one message from the probe process.
     fn probe_event(&mut self) {
         let Some((message, _)) = self.hear(Process::Probe) else { return };
-        let files = &mut self.reload.files;
+        let files = &mut self.changes.files;
         match message {
             FromProbe::Result(probed) => self.give(Input::Probed(probed.token, probed.result)),
             FromProbe::Certificate { service, days } => files.certificate_expires(service, days),

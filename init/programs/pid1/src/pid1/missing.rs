@@ -9,8 +9,9 @@ use kodo_api::{Fault, Reason};
 use kodo_node::fact::{Class, EventKind};
 use kodo_processes::Process;
 
+use super::Pid1;
 use super::processes::Phase;
-use super::{Level, Pid1};
+use kodo_engine::surface::Level;
 
 /// How long a restarted process must run, besides twice the wait before that restart.
 const PROOF: Duration = Duration::from_secs(2);

@@ -31,10 +31,10 @@ impl Pid1 {
 
     fn perform(&mut self, output: Output) {
         if let Output::Probe(token, service) = output {
-            self.reload.files.probing(token, service);
+            self.changes.files.probing(token, service);
         }
         match output {
-            Output::Packet(port, frame) => self.ports.send(port, &frame),
+            Output::Packet(port, frame) => self.network.ports.send(port, &frame),
             Output::Serial(line, bytes) => self.transmit(line, &bytes),
             Output::Act(token, action) => {
                 if let Err(error) = self.act(token, action) {
@@ -66,9 +66,9 @@ impl Pid1 {
             Output::Adopted(hash) => self.adopted(hash),
             Output::Trial(task) => self.perform_trial(task),
             Output::Defer => self.defer(),
-            Output::Gate(vip, passage) => self.gate.set(vip, passage),
+            Output::Gate(vip, passage) => self.network.gate.set(vip, passage),
             Output::Routes => self.announce_routes(),
-            Output::PassPeerings(until) => self.gate.pass_peerings(until),
+            Output::PassPeerings(until) => self.network.gate.pass_peerings(until),
             Output::Disconnect(vips) => {
                 let vips = (0..128).filter(|vip| vips & 1 << vip != 0).map(VipIndex);
                 let addresses = vips.flat_map(|vip| self.addresses(vip)).collect();
@@ -83,24 +83,24 @@ impl Pid1 {
                     .try_send(Process::Fence, &kodo_processes::fence::ToFence::Query(node));
             }
             Output::CountFrames(port) => {
-                if let Some(frames) = self.ports.received(port) {
+                if let Some(frames) = self.network.ports.received(port) {
                     self.node.handle(kodo_sys::clock::boottime(), Input::Frames(port, frames));
                 }
             }
             Output::Persist(serial, table) => self.persist(serial, &table),
             Output::FeedWatchdog => self.feed_watchdog(),
             Output::Reset(fatal) => {
-                self.gate.close();
+                self.network.gate.close();
                 self.announce_reset(ResetCause::Fatal(fatal));
                 last_words::reset(fatal);
             }
             Output::Halt(halt) => self.halt(halt),
             Output::Log(line) => {
-                self.panel.event_at = line.at;
-                self.stalls.notice(&line.fact);
+                self.monitoring.panel.event_at = line.at;
+                self.machine.stalls.notice(&line.fact);
                 self.processes.log(line);
             }
-            Output::Reload(service) => self.reload.files.request_reload(service),
+            Output::Reload(service) => self.changes.files.request_reload(service),
             Output::Drill(drill) => self.drill(drill),
         }
     }
@@ -123,14 +123,7 @@ impl Pid1 {
     fn act(&mut self, token: Token, action: Action) -> Result<(), ActError> {
         let sent = match action {
             Action::Bind(vip, selection) | Action::Rebind(vip, selection) => {
-                let port = self.node.port_of(vip).ok_or(ActError::Absent)?;
-                let link = self.ports.link(port).ok_or(ActError::Absent)?;
-                let addresses = self.plan.duties.vips.get(usize::from(vip.0));
-                let addresses = selection.of(addresses.ok_or(ActError::Absent)?).collect();
-                self.binding = Some(token);
-                self.prepare_balancer_takeover(vip);
-                self.update_gateway_role(vip, true);
-                self.processes.send(Process::Net, &ToNet::Bind(token, vip, link, addresses))
+                return self.bind(token, vip, selection);
             }
             Action::Flush(vip) => {
                 self.flush(token, vip);
@@ -151,7 +144,9 @@ impl Pid1 {
                 self.processes.send(Process::Net, &ToNet::Bind(token, vip, 0, Vec::new()))
             }
             action @ (Action::Mount(..) | Action::Unmount(_)) => {
-                self.volumes.as_ref().ok_or(ActError::Absent)?;
+                if !self.storage.has_volumes() {
+                    return Err(ActError::Absent);
+                }
                 self.processes.send(Process::Volume, &ToVolume::Act(token, action))
             }
             action if self.hold_for_files(token, &action) => Ok(()),
@@ -172,7 +167,11 @@ impl Pid1 {
                 self.watch_proxies(&status);
                 self.publish_marks(&status.marks);
                 self.watch_journal(&status);
-                if self.panel.claim_redraw(status.uptime, (status.sees, status.maintenance)) {
+                if self
+                    .monitoring
+                    .panel
+                    .claim_redraw(status.uptime, (status.sees, status.maintenance))
+                {
                     self.processes.try_send(
                         Process::Console,
                         &ToConsole::Status(status.into(), self.machine().into()),
@@ -209,7 +208,7 @@ impl Pid1 {
     /// Sends the other nodes the cause of the reset that follows.
     fn announce_reset(&mut self, cause: ResetCause) {
         for (port, frame) in self.node.reset_notices(cause) {
-            self.ports.send(port, &frame);
+            self.network.ports.send(port, &frame);
         }
     }
 

@@ -8,7 +8,7 @@ use kodo_node::io::{Input, ServiceId};
 use kodo_node::{Failure, Presence};
 use kodo_processes::Process;
 use kodo_processes::plan::Duties;
-use kodo_processes::svc::{ToSvc, failure_mark};
+use kodo_processes::svc::{FromSvc, ToSvc, failure_mark};
 use kodo_sys::{AsFd as _, Result, clock};
 
 use super::{Pid1, Processes};
@@ -99,6 +99,48 @@ impl Pid1 {
                 || ToSvc::Explain(ServiceId(id), failure.as_ref().map(Failure::to_string));
             if failure != *known && self.processes.try_send(Process::Svc, &explain()) {
                 *known = failure;
+            }
+        }
+    }
+}
+
+impl Pid1 {
+    pub(super) fn svc_event(&mut self) {
+        let Some((message, _)) = self.hear(Process::Svc) else {
+            return;
+        };
+        match message {
+            FromSvc::Done(token, result) => self.give(Input::Done(token, result)),
+            FromSvc::Probed(token, result) => self.give(Input::Probed(token, result)),
+            FromSvc::Examined(service, finding) => self.give(Input::Examined(service, finding)),
+            FromSvc::Late { child, starved } => self.handle_overdue(child, starved),
+            FromSvc::Exited(service, exit) => self.give(Input::Exited(service, exit)),
+            // Its channel shows the end of a helper, whoever has started it.
+            FromSvc::ChildEnded(child, why) if child.spec().is_helper() => {
+                self.note(&Class::INFO, &format!("{} process: {why}", child.name()));
+            }
+            FromSvc::ChildEnded(child, why) => self.handle_exit(child, &why),
+            FromSvc::RunEnded(service) => self.give(Input::Run(service, false)),
+            FromSvc::Job { volume: Some(volume), title, record } => {
+                self.store_job(&volume, title, record);
+            }
+            FromSvc::Job { volume: None, title, record } => {
+                self.mark_job(&title, record.failure.is_some());
+                self.drain();
+            }
+            FromSvc::LastOutput(lines) => self.storage.record_output(lines),
+            FromSvc::Certificate(service, days) => {
+                self.changes.files.record_file_expiry(service, days);
+            }
+            FromSvc::Quoted(token, why) => {
+                self.undo_files(token, Some(why));
+                self.drain();
+            }
+            FromSvc::Checked(token, check, lines) => self.handle_checked(token, check, lines),
+            FromSvc::Reloaded(service, found) => self.handle_reloaded(service, found),
+            FromSvc::Log(class, text) => self.note(&class, &text),
+            FromSvc::Fault(reason, subject, cause) => {
+                self.set_fault(reason, &subject, cause.as_deref());
             }
         }
     }

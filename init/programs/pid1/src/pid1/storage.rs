@@ -1,116 +1,51 @@
-//! PID 1's side of the storage helper. No failover depends on it, and its list of disks is not read
-//! here.
+//! The node's disks. Only helpers touch them.
 
-use std::os::fd::{AsFd as _, OwnedFd};
-use std::time::Duration;
+mod disks;
+mod image;
+mod state_partition;
+mod volume;
 
-use kodo_node::fact::Class;
-use kodo_node::io::Token;
-use kodo_node::status::{Name, Status};
 use kodo_processes::Process;
-use kodo_processes::admin::FromNode;
-use kodo_processes::storage::{FromStorage, StorageSetup, ToStorage};
-use kodo_processes::volume::ToVolume;
-use kodo_sys::seqpacket;
+use kodo_processes::plan::Plan;
 
-use super::Pid1;
-use super::processes::Phase;
-use crate::kernel;
+use self::disks::Disks;
+use self::image::Image;
+use self::state_partition::Partition;
+use self::volume::Volumes;
+use super::Processes;
 
-#[derive(Default)]
-pub(super) struct Disks {
-    /// The helper's newest list, as memory.
-    list: Option<OwnedFd>,
-    /// The helper waits for a disk, which this node may not even use.
-    is_stalled: bool,
-    /// When a disk or a volume's writes were last seen waiting, unless that is long ago.
-    blocked_at: Option<Duration>,
+pub(super) struct Storage {
+    pub(super) partition: Partition,
+    image: Image,
+    volumes: Option<Volumes>,
+    disks: Disks,
 }
 
-impl Pid1 {
-    /// Starts the helper if this node is known to use a disk. Other nodes start it for a request.
-    pub(super) fn find_disks(&mut self) {
-        let mut volumes = self.plan.volumes.iter().flatten();
-        if self.slots.is_some() || volumes.any(|volume| volume.partition().is_some()) {
-            self.start_storage();
+impl Storage {
+    /// The running image's name is in `booted` if it is from a disk, and in `served` if it is from
+    /// the network.
+    pub(super) fn new(
+        plan: &Plan,
+        processes: &Processes,
+        booted: Option<String>,
+        served: Option<String>,
+    ) -> Storage {
+        Storage {
+            partition: Partition::new(plan),
+            image: Image::new(booted, served),
+            volumes: processes.runs(Process::Volume).then(Volumes::default),
+            disks: Disks::default(),
         }
     }
 
-    fn start_storage(&mut self) {
-        if self.has_drivers && matches!(self.processes.state(Process::Storage).phase, Phase::Down) {
-            // If this fails, the next request is refused, and tries again.
-            let _ = seqpacket::pair().and_then(|pair| self.launch(Process::Storage, pair));
-        }
+    pub(super) fn has_volumes(&self) -> bool {
+        self.volumes.is_some()
     }
 
-    pub(super) fn set_up_storage(&self) {
-        let setup = StorageSetup {
-            volumes: self.plan.volumes.clone(),
-            heartbeat_partition: self.plan.heartbeat.as_ref().map(|it| it.partition.clone()),
-            image: self.image_status().map(|slots| slots.image),
-        };
-        self.processes.try_send(Process::Storage, &ToStorage::Setup(setup));
-    }
-
-    pub(super) fn scan_disks(&mut self, token: Token) {
-        self.ask_storage(token, &ToStorage::Scan(token), None);
-    }
-
-    pub(super) fn disk_command(&mut self, token: Token, operator: Name, memory: Option<&OwnedFd>) {
-        let keys = self.plan.duties.secrets.disks.clone();
-        self.ask_storage(token, &ToStorage::Command { token, operator, keys }, memory);
-    }
-
-    fn ask_storage(&mut self, token: Token, request: &ToStorage, memory: Option<&OwnedFd>) {
-        self.start_storage();
-        if !self.processes.try_send_with(Process::Storage, request, memory.map(OwnedFd::as_fd)) {
-            self.answer_done(token, Err("this node is still looking for its disks".to_owned()));
-        }
-    }
-
-    /// Sends the newest list of disks to the admin process.
-    pub(super) fn publish_disks(&self) {
-        if let Some(disks) = &self.disks.list {
-            self.processes.try_send_with(Process::Admin, &FromNode::Disks, Some(disks.as_fd()));
-        }
-    }
-
-    /// Keeps the kernel from taking tasks that wait for a volume or a disk for hung ones. Called
-    /// regularly.
-    pub(super) fn spare_waiting_tasks(&mut self, status: &Status) {
-        let disks = &mut self.disks;
-        let is_blocked =
-            disks.is_stalled || status.volumes.iter().any(|it| it.copy.asks || it.copy.is_stalled);
-        let was_spared = disks.blocked_at.is_some();
-        // The last task may get its turn long after the first.
-        let recently = disks.blocked_at.filter(|at| status.uptime < *at + kernel::HUNG_TASK);
-        disks.blocked_at = is_blocked.then_some(status.uptime).or(recently);
-        if disks.blocked_at.is_some() != was_spared
-            && let Err(error) = kernel::panic_on_hung_task(was_spared)
-        {
-            self.note(&Class::WARN, &format!("cannot set whether hung tasks panic: {error}"));
-        }
-    }
-
-    pub(super) fn storage_event(&mut self) {
-        let Some((message, attached)) = self.hear(Process::Storage) else { return };
-        match message {
-            FromStorage::Disks { is_stalled } => {
-                self.disks.list = attached;
-                self.disks.is_stalled = is_stalled;
-                self.publish_disks();
-            }
-            FromStorage::Done(token, result) => self.answer_done(token, result),
-            // If this fails, the channel is closed without a reply.
-            FromStorage::Ask(id, question) => {
-                let channel = attached.as_ref().map(OwnedFd::as_fd);
-                self.processes.try_send_with(
-                    Process::Volume,
-                    &ToVolume::Ask(id, question),
-                    channel,
-                );
-            }
-            FromStorage::Log(class, text) => self.note(&class, &text),
+    /// Keeps the last lines that services printed, for the reason of a rollback.
+    pub(super) fn record_output(&mut self, lines: Vec<String>) {
+        if let Some(disk) = &mut self.image.disk {
+            disk.output = lines;
         }
     }
 }

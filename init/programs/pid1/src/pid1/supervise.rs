@@ -17,9 +17,10 @@ use kodo_sys::seqpacket::{self, Channel};
 use kodo_sys::{AsFd as _, Result, clock};
 use serde::de::DeserializeOwned;
 
+use super::Pid1;
 use super::poll_source::PollSource;
 use super::processes::{self, Heard, Phase};
-use super::{Level, Pid1};
+use kodo_engine::surface::Level;
 
 /// The wait before the first restart, and the longest one.
 pub(super) const BACKOFF_MIN: Duration = Duration::from_millis(200);

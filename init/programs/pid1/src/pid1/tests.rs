@@ -1,6 +1,8 @@
 //! Tests of the loop with a real node, real descriptors and a network namespace of its own. The
 //! test plays the helpers and the children.
 
+mod new_file;
+
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
 use std::time::Duration;
@@ -31,8 +33,6 @@ use kodo_sys::{AsFd, clock, link, netlink};
 
 use super::processes::{Heard, Processes, receive, send};
 use super::{OWN_TOKEN, Parts, Pid1, supervise};
-
-mod new_file;
 
 const CLUSTER: &str = r#"
 schema = 1
@@ -308,7 +308,7 @@ fn a_nic_of_the_file_becomes_a_port_that_beats_and_follows_its_carrier() {
         // For a second, the kernel would hold the next loss back.
         route.request(link::SET, 0, &link::up(1)).unwrap();
         let hurried = |bench: &Bench| match next::<ToNet>(&bench.net)? {
-            (ToNet::Hurry(links), _) => Some(links),
+            (ToNet::PollCarriers(links), _) => Some(links),
             _ => None,
         };
         assert_eq!(bench.turn_until("a question about the carrier", hurried), [1]);
@@ -323,14 +323,15 @@ fn a_bond_reports_each_member_that_it_loses_and_gets_back() {
     wire.nics.push(kodo_config::cluster::NicId::Mac([0x52, 0x54, 0, 0, 1, 9].into()));
     wire.setup.bond =
         Some(BondSetup { hashes_ports: false, name: "bond0".into(), mac: None, lacp: true });
-    bench.pid1.ports = super::Ports::new(&bench.pid1.plan);
+    let events = netlink::Events::links().unwrap();
+    bench.pid1.network = super::Network::new(&bench.pid1.plan, &bench.pid1.processes, events);
     bench.nic(1, 1);
     bench.nic(9, 2);
     let states =
         [(1, true, false), (2, true, false), (2, false, true), (2, true, false), (1, true, true)];
     for (index, carrier, backup) in states {
         bench.pid1.link_change(link::LinkChange { index, carrier: Some(carrier), backup });
-        bench.pid1.watch_bonds(bench.pid1.start);
+        bench.pid1.watch_bonds(bench.pid1.machine.start());
     }
     bench.turn();
     let lines = bench.lines();
@@ -676,15 +677,15 @@ fn the_gate_follows_the_node_and_closes_with_it() {
     let until = clock::boottime() + Duration::from_secs(60);
 
     // Values from before the kernel's page are kept.
-    bench.pid1.gate.set(VipIndex(0), passes(until));
+    bench.pid1.network.gate.set(VipIndex(0), passes(until));
     assert!(!open());
     send(&bench.net, &FromNet::Gate, Some(kernel.slots())).unwrap();
     bench.turn();
     assert!(open());
-    bench.pid1.gate.set(VipIndex(0), passes(clock::boottime()));
+    bench.pid1.network.gate.set(VipIndex(0), passes(clock::boottime()));
     assert!(!open());
-    bench.pid1.gate.set(VipIndex(0), passes(until));
-    bench.pid1.gate.close();
+    bench.pid1.network.gate.set(VipIndex(0), passes(until));
+    bench.pid1.network.gate.close();
     assert!(!open());
 }
 
@@ -697,7 +698,7 @@ fn a_kernel_without_a_gate_is_said_loudly_and_the_node_goes_on() {
     let lines = bench.lines();
     let said = lines.iter().filter(|line| line.contains("no kernel gate: ENOSYS"));
     assert_eq!(said.count(), 1, "{lines:?}");
-    bench.pid1.gate.set(VipIndex(0), passes(Duration::MAX));
+    bench.pid1.network.gate.set(VipIndex(0), passes(Duration::MAX));
 }
 
 #[test]

@@ -138,7 +138,7 @@ impl Helper {
                 let backup = state.is_some_and(|state| state.backup);
                 pid1.send(&FromNet::Carrier(index, state.and_then(|state| state.carrier), backup))?;
             }
-            ToNet::Hurry(links) => {
+            ToNet::PollCarriers(links) => {
                 for index in links {
                     // The kernel announces a link's changes before it answers a question about it.
                     let _ = route.get(link::GET, &link::of(index));

@@ -39,7 +39,7 @@ pub enum ToNet {
     /// Answer with the `Carrier` of the link with this index, because notifications were lost.
     Carrier(u32),
     /// Make the kernel send the notifications that it holds back for these links.
-    Hurry(Vec<u32>),
+    PollCarriers(Vec<u32>),
     /// Steer this NIC's packets now, because its driver may have moved its interrupts. Answered by
     /// `Queues`.
     Steer(u32),

@@ -112,7 +112,7 @@ fn a_file_passes_through_unread_and_everybody_goes_over_to_it_at_once() {
     other.turn();
     let _reader = read(other.child(Process::Reader));
     other.turn();
-    assert_eq!(other.pid1.reload.active, active);
+    assert_eq!(other.pid1.changes.cluster_file.active, active);
 }
 
 #[test]
@@ -122,7 +122,7 @@ fn new_pages_alone_are_served_at_once() {
          [[group]]\nname = \"www\"\nmembers = [\"web\"]\n"
     );
     let mut bench = Bench::of(&text, None);
-    bench.pid1.reload.active.files = [("web".to_owned(), 1)].into();
+    bench.pid1.changes.cluster_file.active.files = [("web".to_owned(), 1)].into();
     let admin = bench.admin();
     let (bundle, cluster) = gathered(&text);
     let page = File { path: "index.html".to_owned(), mode: 0o644, content: b"new".to_vec() };
@@ -172,7 +172,7 @@ fn new_pages_alone_are_served_at_once() {
     send_message(&files, &FromFiles::Report(report)).unwrap();
     bench.turn();
     assert!(matches!(next(&bench.svc), Some((ToSvc::Act(Token(70), _), None))));
-    assert_eq!(bench.pid1.reload.active.files["web"], 2);
+    assert_eq!(bench.pid1.changes.cluster_file.active.files["web"], 2);
 
     // It may miss a reload signal until it is up.
     send_message(&files, &FromFiles::Reload(ServiceId(0))).unwrap();
@@ -182,14 +182,17 @@ fn new_pages_alone_are_served_at_once() {
         send_message(&bench.svc, &FromSvc::Reloaded(ServiceId(0), Some(Readiness::Handles)))
             .unwrap();
         bench.turn();
-        bench.pid1.reload.files.probing(Token(71), ServiceId(0));
+        bench.pid1.changes.files.probing(Token(71), ServiceId(0));
         if let Some(days) = days {
-            bench.pid1.reload.files.certificate_expires(ServiceId(0), days);
+            bench.pid1.changes.files.certificate_expires(ServiceId(0), days);
         }
         bench.pid1.observe(&Input::Probed(Token(71), Ok(0)));
         bench.pid1.drive_reloads(kodo_sys::clock::boottime());
         assert_eq!(matches!(next(&bench.svc), Some((ToSvc::Reload(..), None))), reloads);
-        assert_eq!(bench.pid1.reload.active.applied.certificates.get("web"), days.as_ref());
+        assert_eq!(
+            bench.pid1.changes.cluster_file.active.applied.certificates.get("web"),
+            days.as_ref()
+        );
     }
 
     // A trial gets its verdict.
@@ -268,7 +271,7 @@ fn a_node_begins_with_the_file_that_its_disk_kept() {
         bench.turn();
         let written = next::<ToDisk>(&disk);
         assert!(matches!(written, Some((ToDisk::Write { serial: 1, .. }, None))));
-        let running = bench.pid1.reload.active.file;
+        let running = bench.pid1.changes.cluster_file.active.file;
         assert_eq!(running == next_file.file_hash(), begins);
         assert_eq!(running == image.file_hash(), !begins);
         let lines = bench.lines();
@@ -294,7 +297,7 @@ fn offer_as_peer(bench: &mut Bench, admin: &Channel, sealed: &[u8]) {
 
 /// Hands an update over to a node whose disk is late.
 fn hand_over(bench: &mut Bench, admin: &Channel, sealed: &[u8]) -> Channel {
-    bench.pid1.reload.partition.overdue = true;
+    bench.pid1.storage.partition.overdue = true;
     offer_as_peer(bench, admin, sealed);
     bench.child(Process::Reader)
 }
@@ -339,17 +342,17 @@ fn newer_of_the_updates_from_peer_and_disk_wins_when_they_arrive_together() {
             requests.find(|(request, _)| matches!(request, ToSvc::Start(Process::Reader)));
         let _reader = read(Channel::from_fd(started.unwrap().1.unwrap()));
         bench.turn();
-        assert_eq!(bench.pid1.reload.active.file, kept(0, winner).1);
+        assert_eq!(bench.pid1.changes.cluster_file.active.file, kept(0, winner).1);
     }
 }
 
 #[test]
 fn missing_optional_partition_is_no_fault_and_a_late_one_is_used() {
     let (mut bench, disk) = Bench::with_disk();
-    bench.pid1.reload.partition.optional = true;
+    bench.pid1.storage.partition.optional = true;
     let state = |bench: &Bench| kodo_api::Status::from(&bench.pid1.node.status()).nodes[0].disk;
     assert_eq!(state(&bench), kodo_api::Disk::None, "a node that boots is still looking for it");
-    bench.pid1.watch_partition(bench.pid1.start + Duration::from_secs(15));
+    bench.pid1.watch_partition(bench.pid1.machine.start() + Duration::from_secs(15));
     assert!(bench.lines().iter().any(|line| line.contains("no state partition so far")));
     assert_eq!(state(&bench), kodo_api::Disk::None);
     send_message(&disk, &found()).unwrap();

@@ -1,0 +1,39 @@
+//! Applies a changed cluster file or changed files of services, and tries them first.
+
+mod cluster_file;
+mod files;
+mod trial;
+mod versions;
+
+use std::os::fd::OwnedFd;
+
+use kodo_processes::admin::ActiveConfiguration;
+
+use self::cluster_file::ClusterFile;
+pub(super) use self::cluster_file::UpdateOrigin;
+use self::files::Files;
+use self::trial::Trial;
+use self::versions::Versions;
+
+pub(super) struct Changes {
+    pub(super) files: Files,
+    pub(super) cluster_file: ClusterFile,
+    trial: Trial,
+    versions: Versions,
+}
+
+impl Changes {
+    pub(super) fn new(active: ActiveConfiguration, running: Result<OwnedFd, String>) -> Changes {
+        Changes {
+            files: Files::default(),
+            cluster_file: ClusterFile::new(active, running),
+            trial: Trial::default(),
+            versions: Versions::default(),
+        }
+    }
+
+    /// The result of the trial of new BGP peers.
+    pub(super) fn peers_trial(&self) -> Option<kodo_api::PeeringTrial> {
+        self.trial.peers.clone()
+    }
+}

@@ -1,0 +1,541 @@
+//! Changing the cluster file, on PID 1's side.
+//!
+//! Owns the data of the running and the staged file, and the requests to the reader. The file
+//! itself is memory that this process passes on unread. The node checks the reader's result before
+//! it stages the file. Nothing changes until the node activates it; then the settings of all
+//! helpers and children change at once.
+
+use std::os::fd::OwnedFd;
+
+use kodo_api::{FileRefused, Reason};
+use kodo_engine::surface::Command;
+use kodo_node::fact::Class;
+use kodo_node::io::{Input, Request, Token};
+use kodo_node::status::Name;
+use kodo_processes::Process;
+use kodo_processes::admin::{ActiveConfiguration, FileRead, FromNode};
+use kodo_processes::files::ToFiles;
+use kodo_processes::plan::Duties;
+use kodo_processes::reader::{FromReader, Part, Read, Source, ToReader};
+use kodo_sys::{AsFd, BorrowedFd, clock};
+
+use crate::pid1::processes::send;
+use crate::pid1::{OWN_TOKEN, Pid1};
+
+const _: () = assert!(
+    matches!(Process::Reader.spec().deadline(), Some(deadline) if deadline.as_secs() < kodo_api::MOST_EXTRA_TIME.as_secs()),
+    "clients wait for the reader"
+);
+
+/// Data that this process keeps of cluster files.
+#[derive(Debug)]
+pub(crate) struct ClusterFile {
+    /// Hashes of the active cluster file and service files.
+    pub(crate) active: ActiveConfiguration,
+    /// The image's file and the running one, for the next reader. The error says why they cannot be
+    /// replaced.
+    image: Result<OwnedFd, String>,
+    running: Result<OwnedFd, String>,
+    /// The active update, sealed for other nodes.
+    for_nodes: Option<OwnedFd>,
+    /// The update on the state partition, while it waits for the reader.
+    stored: Option<(Slots, OwnedFd)>,
+    /// The request that the reader works on.
+    reading: Option<UpdateOrigin>,
+    /// The parts that the reader has sent so far.
+    parts: Parts,
+    /// The update that the node was asked to stage, until it answers or activates it at once.
+    offered: Option<(Question, Option<Staged>)>,
+    /// The staged update, to be activated when the node does.
+    staged: Option<Staged>,
+}
+
+/// The origin of the update that is being read.
+#[derive(Debug)]
+pub(crate) enum UpdateOrigin {
+    /// From an operator or another node.
+    Question(Question),
+    /// From this node's disk, which kept what this node ran before it booted. The tables of the
+    /// state partition wait until it is active, because that file's key signed them.
+    Disk(Slots),
+}
+
+/// A request to read an update.
+#[derive(Debug)]
+pub(crate) struct Question {
+    token: Token,
+    /// Name of the operator or node that sent it.
+    by: Name,
+    /// Another node has it, and this node missed it.
+    kept: bool,
+    step: Step,
+    /// The differences that the reader found.
+    found: FileRead,
+}
+
+impl Question {
+    fn new(token: Token, by: Name, kept: bool, step: Step) -> Question {
+        Question { token, by, kept, step, found: FileRead::default() }
+    }
+}
+
+/// What is done with an update once it is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Step {
+    Compare,
+    /// Compare it, although it may need a new image.
+    CompareImage,
+    /// Pass it to the files helper, which then accepts its content.
+    Announce,
+    Stage,
+}
+
+impl UpdateOrigin {
+    /// By an operator. `stage`: the file is to be staged, not only compared.
+    pub(crate) fn by_operator(token: Token, by: Name, stage: bool) -> UpdateOrigin {
+        let step = if stage { Step::Stage } else { Step::Compare };
+        UpdateOrigin::Question(Question::new(token, by, false, step))
+    }
+
+    /// By an operator who will send the content of its files next.
+    pub(crate) fn announced(token: Token, by: Name) -> UpdateOrigin {
+        UpdateOrigin::Question(Question::new(token, by, false, Step::Announce))
+    }
+
+    /// An operator's request to compare the running configuration with that of an image which is
+    /// about to be installed.
+    pub(crate) fn of_image(token: Token, by: Name) -> UpdateOrigin {
+        UpdateOrigin::Question(Question::new(token, by, false, Step::CompareImage))
+    }
+
+    /// By another node, because this one missed the update.
+    pub(crate) fn by_node(token: Token, by: Name) -> UpdateOrigin {
+        UpdateOrigin::Question(Question::new(token, by, true, Step::Stage))
+    }
+}
+
+/// An update without the node's configuration.
+#[derive(Debug)]
+struct Staged {
+    active: ActiveConfiguration,
+    duties: Duties,
+    running: OwnedFd,
+    parts: Parts,
+    /// The device from which it was read, if it was.
+    stored_on: Option<String>,
+}
+
+/// The parts of an update for other processes and nodes.
+#[derive(Debug, Default)]
+struct Parts {
+    nodes: Option<OwnedFd>,
+    files: Option<OwnedFd>,
+}
+
+/// The tables of a state partition.
+pub(super) type Slots = [Vec<u8>; 2];
+
+impl ClusterFile {
+    pub(super) fn new(
+        active: ActiveConfiguration,
+        running: Result<OwnedFd, String>,
+    ) -> ClusterFile {
+        let image = running.as_ref().map_err(Clone::clone);
+        let image = image.and_then(|image| image.try_clone().map_err(|error| error.to_string()));
+        ClusterFile {
+            active,
+            image,
+            running,
+            for_nodes: None,
+            stored: None,
+            reading: None,
+            parts: Parts::default(),
+            offered: None,
+            staged: None,
+        }
+    }
+
+    /// The running file, as memory.
+    pub(crate) fn running(&self) -> Result<BorrowedFd<'_>, String> {
+        let running = self.running.as_ref().map_err(Clone::clone)?;
+        Ok(running.as_fd())
+    }
+
+    /// Whether the update on the state partition is still to be read.
+    pub(crate) fn reads_disk(&self) -> bool {
+        self.stored.is_some() || matches!(self.reading, Some(UpdateOrigin::Disk(_)))
+    }
+
+    /// Whether an update is being read or staged.
+    fn is_busy(&self) -> bool {
+        self.reading.is_some() || self.offered.is_some()
+    }
+}
+
+impl Pid1 {
+    /// Has the update on the state partition read, as soon as no reader runs.
+    pub(crate) fn read_stored_update(&mut self, slots: Slots, sealed: OwnedFd) {
+        if self.processes.runs(Process::Reader) || self.changes.cluster_file.is_busy() {
+            self.changes.cluster_file.stored = Some((slots, sealed));
+        } else {
+            self.read_update(UpdateOrigin::Disk(slots), Some(sealed));
+        }
+    }
+
+    /// Lets a reader read an update.
+    pub(crate) fn read_update(&mut self, asked: UpdateOrigin, sealed: Option<OwnedFd>) {
+        let source = match &asked {
+            UpdateOrigin::Question(question) if question.step == Step::CompareImage => {
+                Source::Image
+            }
+            UpdateOrigin::Question(question) if !question.kept => Source::Operator,
+            // The stored update may revoke the keys of the image.
+            UpdateOrigin::Question(question) if self.awaits_stored_update() => {
+                return self.reply_file(question.token, Err(FileRefused::Busy));
+            }
+            UpdateOrigin::Question(_) => Source::Peer,
+            UpdateOrigin::Disk(_) => Source::Disk,
+        };
+        let begun = match sealed {
+            _ if self.changes.cluster_file.is_busy() => Err(FileRefused::Busy),
+            Some(sealed) => {
+                let by = match &asked {
+                    UpdateOrigin::Question(question) => question.by.to_string(),
+                    UpdateOrigin::Disk(_) => String::new(),
+                };
+                self.ask_reader(source, by, &sealed).map_err(FileRefused::Wrong)
+            }
+            None => Err(FileRefused::Unread),
+        };
+        match begun {
+            Ok(()) => self.changes.cluster_file.reading = Some(asked),
+            Err(refused) => self.refuse(asked, refused),
+        }
+    }
+
+    /// Starts the reader process, and sends it the image's configuration, the running one and the
+    /// `sealed` update. Its answer arrives later, as a message.
+    fn ask_reader(&mut self, source: Source, by: String, sealed: &OwnedFd) -> Result<(), String> {
+        let image = self.changes.cluster_file.image.as_ref().map_err(Clone::clone)?;
+        let running = self.changes.cluster_file.running.as_ref().map_err(Clone::clone)?;
+        let setup = ToReader::Running {
+            node: self.plan.node.clone(),
+            active: Box::new(self.changes.cluster_file.active.clone()),
+            by,
+        };
+        let asked = kodo_sys::seqpacket::pair().and_then(|(ours, theirs)| {
+            send(&ours, &ToReader::Image, Some(image.as_fd()))?;
+            send(&ours, &setup, Some(running.as_fd()))?;
+            send(&ours, &ToReader::Update(source), Some(sealed.as_fd()))?;
+            Ok((ours, theirs))
+        });
+        let started = asked.and_then(|pair| self.launch(Process::Reader, pair));
+        started.map_err(|error| format!("the reader process does not start: {error}"))?;
+        self.changes.cluster_file.parts = Parts::default();
+        Ok(())
+    }
+
+    /// Handles a message of the reader.
+    pub(crate) fn file_read(&mut self, answer: FromReader, memory: Option<OwnedFd>) {
+        if let FromReader::Part(part) = answer {
+            let parts = &mut self.changes.cluster_file.parts;
+            *match part {
+                Part::Nodes => &mut parts.nodes,
+                Part::Files => &mut parts.files,
+            } = memory;
+            return;
+        }
+        let Some(asked) = self.changes.cluster_file.reading.take() else {
+            return;
+        };
+        let (read, running) = match (answer, memory) {
+            (FromReader::Read(read), Some(running)) => (*read, running),
+            (FromReader::Compared(hash, changes), _)
+                if let UpdateOrigin::Question(question) = &asked =>
+            {
+                let read = FileRead { hash, changes, ..FileRead::default() };
+                return self.reply_file(question.token, Ok(read));
+            }
+            (FromReader::Refused(why), _) => return self.refuse(asked, FileRefused::Wrong(why)),
+            _ => return self.refuse(asked, FileRefused::Unread),
+        };
+        match asked {
+            UpdateOrigin::Question(question) => self.offer(question, read, running),
+            UpdateOrigin::Disk(slots) => {
+                let (config, mut staged) = self.staged(read, running);
+                staged.stored_on = self.storage.partition.device();
+                if let Err((_, staged)) = self.begin_with(&config, staged) {
+                    // The disk came late: the nodes have formed a cluster with their images' file.
+                    let by = Name::try_from("state partition").unwrap_or_default();
+                    self.stage(Question::new(OWN_TOKEN, by, true, Step::Stage), &config, *staged);
+                }
+                self.give(Input::StateFound([&slots[0], &slots[1]]));
+            }
+        }
+    }
+
+    /// Separates the node's configuration from the rest of an update.
+    fn staged(&mut self, read: Read, running: OwnedFd) -> (kodo_node::Config, Staged) {
+        let staged = Staged {
+            active: read.active,
+            duties: read.duties,
+            running,
+            parts: core::mem::take(&mut self.changes.cluster_file.parts),
+            stored_on: None,
+        };
+        (read.config, staged)
+    }
+
+    fn offer(&mut self, mut question: Question, read: Read, running: OwnedFd) {
+        let hash = read.active.file;
+        question.found.changes.clone_from(&read.changes);
+        question.found.settings = Some(read.settings.clone());
+        question.found.key_step = read.key_step;
+        if question.step != Step::Stage {
+            let plan = core::mem::take(&mut self.changes.cluster_file.parts).files;
+            let plan = plan.filter(|_| question.step == Step::Announce);
+            let offered = plan.map(|plan| self.send_to_files(&ToFiles::Offer, Some(&plan)));
+            self.send_partition();
+            return match offered {
+                Some(Err(why)) => {
+                    self.refuse(UpdateOrigin::Question(question), FileRefused::Wrong(why));
+                }
+                _ => self.answer_file(&question, hash, false),
+            };
+        }
+        let (config, mut staged) = self.staged(read, running);
+        if question.kept {
+            let text = format!("{} has a newer update than this node: {hash:016x}", question.by);
+            self.note(&Class::INFO, &text);
+            match self.begin_with(&config, staged) {
+                Ok(()) => return self.answer_file(&question, hash, true),
+                // Other nodes count on this one already, so it must change together with them.
+                Err((_, back)) => staged = *back,
+            }
+        }
+        self.stage(question, &config, staged);
+    }
+
+    /// Stages an update. If it was applied earlier, also orders the switch to it.
+    fn stage(&mut self, question: Question, config: &kodo_node::Config, staged: Staged) {
+        let hash = staged.active.file;
+        let token = question.token;
+        let kept = question.kept;
+        let operator = question.by.clone();
+        // Without these trials, `kodo apply` does not order the switch.
+        if !kept && hash != self.changes.cluster_file.active.file {
+            self.try_settings(&staged.duties, hash);
+        }
+        self.changes.cluster_file.offered = Some((question, Some(staged)));
+        // `file_staged` answers within this call.
+        self.give(Input::Stage(token, config));
+        let staged = self.changes.cluster_file.staged.as_ref();
+        if kept && staged.is_some_and(|staged| staged.active.file == hash) {
+            // The operator who applied the update ordered it for all nodes.
+            let command = Command::Adopt(hash);
+            let wish = Request::Command { command, operator };
+            self.give(Input::Operator(OWN_TOKEN, wish));
+        }
+    }
+
+    /// Activates an update at once, which is possible while no other node counts on this one.
+    fn begin_with(
+        &mut self,
+        config: &kodo_node::Config,
+        staged: Staged,
+    ) -> Result<(), (kodo_node::Unfit, Box<Staged>)> {
+        if staged.active.file == self.changes.cluster_file.active.file {
+            // Only the service files differ, which do not concern the node.
+            self.activate_alone(staged);
+            return Ok(());
+        }
+        let before = self.changes.cluster_file.staged.replace(staged);
+        match self.node.begin_with(clock::boottime(), config) {
+            Ok(()) => {
+                self.drain();
+                Ok(())
+            }
+            Err(why) => {
+                let staged = core::mem::replace(&mut self.changes.cluster_file.staged, before);
+                // The node may have activated the file that was staged before.
+                self.drain();
+                let Some(staged) = staged else {
+                    unreachable!("it was put there, and nothing has changed");
+                };
+                Err((why, Box::new(staged)))
+            }
+        }
+    }
+
+    /// The reader has ended. If it sent no answer, the request failed.
+    pub(crate) fn reader_ended(&mut self, why: &str) {
+        match self.changes.cluster_file.reading.take() {
+            None => {}
+            Some(disk @ UpdateOrigin::Disk(_)) => {
+                let why = format!("the reader process ended: {why}");
+                self.refuse(disk, FileRefused::Wrong(why));
+            }
+            Some(question) => {
+                let text = format!("the reader of a cluster file ended without an answer: {why}");
+                self.note(&Class::WARN, &text);
+                self.refuse(question, FileRefused::Unread);
+            }
+        }
+        if let Some((slots, sealed)) = self.changes.cluster_file.stored.take() {
+            self.read_stored_update(slots, sealed);
+        }
+        self.send_partition();
+    }
+
+    /// The node has staged the update, or refused it.
+    pub(crate) fn file_staged(&mut self, token: Token, verdict: Result<u64, kodo_node::Unfit>) {
+        let Some((question, offered)) = self.changes.cluster_file.offered.take() else {
+            panic!("a file that nobody offered was staged");
+        };
+        assert!(question.token == token, "one file at a time is offered");
+        match verdict {
+            Ok(hash) => {
+                self.answer_file(&question, hash, true);
+                match offered {
+                    // Staging the running file removes the staged one. The service files may be
+                    // new.
+                    Some(staged) if hash == self.changes.cluster_file.active.file => {
+                        self.changes.cluster_file.staged = None;
+                        self.activate_alone(staged);
+                    }
+                    offered => self.changes.cluster_file.staged = offered,
+                }
+            }
+            // The node has logged the reason.
+            Err(why) => {
+                self.reply_file(question.token, Err(FileRefused::Wrong(why.to_string())));
+            }
+        }
+    }
+
+    /// The node has activated the staged file, so all helpers and children get their new settings.
+    pub(crate) fn adopted(&mut self, hash: u64) {
+        let reload = &mut self.changes.cluster_file;
+        let wanted = |staged: &mut Staged| staged.active.file == hash;
+        let offered = reload.offered.as_mut();
+        let offered = offered.and_then(|(_, staged)| staged.take_if(wanted));
+        // The node can only stage files that are kept here.
+        let Some(mut staged) = offered.or_else(|| reload.staged.take_if(wanted)) else {
+            panic!("a file that nobody kept was adopted: {hash:016x}");
+        };
+        core::mem::swap(&mut self.plan.duties, &mut staged.duties);
+        self.adopt_versions(&staged.duties);
+        let Duties {
+            services: _,
+            restrictions: _,
+            admin: _,
+            settings,
+            probe: _,
+            fences,
+            sysctls,
+            vips: _,
+            gateway: _,
+            uploads: _,
+            secrets: _,
+            balancers: _,
+        } = &self.plan.duties;
+        self.processes
+            .try_send(Process::Net, &kodo_processes::net::ToNet::Sysctls(sysctls.clone()));
+        // The net helper reports again what it still cannot set.
+        self.faults.remove(|fault| fault.is(Reason::Setup, "sysctls"));
+        let has_new_fences = *fences != staged.duties.fences;
+        let changed =
+            |process: &Process| settings.get(process) != staged.duties.settings.get(process);
+        for process in Process::ALL.into_iter().filter(changed).collect::<Vec<_>>() {
+            match process {
+                Process::Proxy => self.set_up_proxies(),
+                Process::Filter => self.network.outdate_filter(),
+                Process::Bgp => {}
+                Process::Run if !self.processes.runs(process) => {}
+                Process::Notify => self.renew_channels(),
+                _ => self.restart(process),
+            }
+        }
+        self.renew_filter();
+        // A token that was removed must not go on working.
+        if !self.send_admin_settings() {
+            self.restart(Process::Admin);
+        }
+        if has_new_fences {
+            self.renew_fences();
+        }
+        self.renew_balancers(&staged.duties.balancers);
+        self.renew_gate();
+        self.renew_secrets();
+        self.forget_removed(&staged.duties);
+        self.activate(staged);
+    }
+
+    /// Activates an update whose cluster file is active already.
+    fn activate_alone(&mut self, mut staged: Staged) {
+        core::mem::swap(&mut self.plan.duties.services, &mut staged.duties.services);
+        core::mem::swap(&mut self.plan.duties.probe, &mut staged.duties.probe);
+        self.adopt_versions(&staged.duties);
+        self.activate(staged);
+    }
+
+    /// Activates the rest of an update, which needs no agreement between nodes.
+    fn activate(&mut self, staged: Staged) {
+        let reload = &mut self.changes.cluster_file;
+        let ActiveConfiguration { file, number, files, roots, versions, .. } = staged.active;
+        reload.active.roots = roots;
+        reload.active.versions = versions;
+        reload.active.file = file;
+        reload.active.number = number;
+        // New digests are reported when the files are installed.
+        reload.active.files.retain(|service, _| files.contains_key(service));
+        reload.active.applied.certificates.retain(|service, _| {
+            self.plan.duties.services.iter().flatten().any(|setup| setup.name == *service)
+        });
+        reload.running = Ok(staged.running);
+        reload.for_nodes = staged.parts.nodes;
+        self.activate_files(staged.parts.files, files, staged.stored_on);
+    }
+
+    /// Sends the active configuration to the admin process, because other nodes fetch it over the
+    /// API.
+    pub(crate) fn publish_active(&self) {
+        let active = FromNode::Active(self.changes.cluster_file.active.clone());
+        let update = self.changes.cluster_file.for_nodes.as_ref().map(AsFd::as_fd);
+        self.processes.try_send_with(Process::Admin, &active, update);
+    }
+
+    fn answer_file(&mut self, question: &Question, hash: u64, staged: bool) {
+        self.reply_file(question.token, Ok(FileRead { hash, staged, ..question.found.clone() }));
+    }
+
+    /// Logs why an update is refused, and answers the requester. The tables of the state partition
+    /// no longer wait for this update.
+    fn refuse(&mut self, asked: UpdateOrigin, refused: FileRefused) {
+        let answer = kodo_api::Error::from(refused.clone());
+        let mut lines = answer.error.lines();
+        let mut why = lines.next().unwrap_or_default().to_owned();
+        if why.ends_with(':') {
+            // It introduces a list, whose first entry is an example.
+            why = format!("{why} {}", lines.next().unwrap_or_default().trim());
+        }
+        match asked {
+            UpdateOrigin::Question(question) => {
+                let text = format!("a cluster file of {} is refused: {why}", question.by);
+                self.note(&Class::WARN, &text);
+                self.reply_file(question.token, Err(refused));
+            }
+            UpdateOrigin::Disk(slots) => {
+                let text = format!("the cluster file on the state partition is not used: {why}");
+                self.note(&Class::WARN, &text);
+                self.give(Input::StateFound([&slots[0], &slots[1]]));
+            }
+        }
+    }
+
+    fn reply_file(&self, token: Token, verdict: Result<FileRead, FileRefused>) {
+        if !Pid1::is_own(token) {
+            self.processes.try_send(Process::Admin, &FromNode::File { token, verdict });
+        }
+    }
+}

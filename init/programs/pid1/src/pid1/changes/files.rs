@@ -1,0 +1,356 @@
+//! PID 1's side of the files helper, and the services' certificates that near their end.
+//!
+//! Starts the helper when it is first needed, and relays to it. Owns the order of files and
+//! processes: while the files of an update are being loaded, a node that boots does not join the
+//! cluster, and no service with files or a new version starts. That wait ends if loading makes no
+//! progress. It also drives each service's [`Reloader`].
+
+mod reloader;
+
+use std::collections::BTreeMap;
+use std::os::fd::OwnedFd;
+use std::time::Duration;
+
+use kodo_api::{Applied, Install, Reason, Storage};
+use kodo_node::fact::Class;
+use kodo_node::io::{Action, Input, ServiceId, Token};
+use kodo_node::trial::{Caveat, News};
+use kodo_processes::Process;
+use kodo_processes::files::{DISK_TIMEOUT, FromFiles, Report, ToFiles};
+use kodo_processes::probe::Routes;
+use kodo_processes::svc::{Readiness, ToSvc};
+use kodo_settings::image::Digests;
+use kodo_sys::{AsFd, clock, seqpacket};
+
+use crate::pid1::Pid1;
+use crate::pid1::changes::files::reloader::Reloader;
+
+/// Time without progress after which the helper is not waited for. It reports a hanging disk first.
+const HELPER_TIMEOUT: Duration = DISK_TIMEOUT.saturating_add(Duration::from_secs(5));
+/// The same for files that must come from another node. Possibly no node has them.
+const PEER_TIMEOUT: Duration = Duration::from_secs(10);
+
+#[derive(Debug, Default)]
+pub(crate) struct Files {
+    /// Counts the updates that became active.
+    serial: u64,
+    /// The plan of the active update, for a restarted helper, and the device that it was read from.
+    plan: Option<(OwnedFd, Option<String>)>,
+    /// The services that have files in the active update.
+    wanted: Digests,
+    /// Set while files are being loaded: the time at which the wait ends without further progress.
+    wait_until: Option<Duration>,
+    /// Starts that wait for files.
+    held: Vec<(ServiceId, ToSvc)>,
+    /// By `ServiceId`.
+    services: BTreeMap<u8, Observed>,
+}
+
+#[derive(Debug, Default)]
+struct Observed {
+    /// The health check under way.
+    probe: Option<Token>,
+    /// The days left of a certificate, from that check.
+    days: Option<i64>,
+    /// The same for the certificates among its files.
+    days_of_files: Option<i64>,
+    /// The routes of a proxy, from that check during a trial.
+    routes: Routes,
+    reloader: Reloader,
+}
+
+impl Files {
+    fn service(&mut self, id: ServiceId) -> &mut Observed {
+        self.services.entry(id.0).or_default()
+    }
+
+    /// A health check of this service begins.
+    pub(crate) fn probing(&mut self, token: Token, id: ServiceId) {
+        let service = self.service(id);
+        service.probe = Some(token);
+        service.days = None;
+        service.routes = Routes::default();
+        service.reloader.handle_check_start(clock::boottime());
+    }
+
+    /// A route of a proxy that had no server at its last health check.
+    pub(super) fn unserved_route(&self, id: ServiceId) -> &str {
+        self.services.get(&id.0).map_or("", |service| &service.routes.example)
+    }
+
+    /// Has a service read its files again.
+    pub(crate) fn request_reload(&mut self, id: ServiceId) {
+        self.service(id).reloader.handle_request(clock::boottime());
+    }
+
+    /// When [`Pid1::drive_reloads`] is due.
+    pub(crate) fn deadline(&self) -> Duration {
+        self.services
+            .values()
+            .map(|service| service.reloader.deadline())
+            .fold(Duration::MAX, Duration::min)
+    }
+
+    /// Records the routes of a proxy, as its current health check has found them.
+    pub(crate) fn record_routes(&mut self, id: ServiceId, routes: Routes) {
+        self.service(id).routes = routes;
+    }
+
+    /// The health check under way has seen a certificate with few days left.
+    pub(crate) fn certificate_expires(&mut self, id: ServiceId, days: i64) {
+        self.service(id).days = Some(days);
+    }
+
+    /// Records the days until the certificates in a service's files expire, as the svc helper has
+    /// read them. The status shows this after the next health check.
+    pub(crate) fn record_file_expiry(&mut self, id: ServiceId, days: Option<i64>) {
+        self.service(id).days_of_files = days;
+    }
+}
+
+impl Pid1 {
+    /// Sends a request to the helper, which is started if necessary.
+    pub(crate) fn send_to_files(
+        &mut self,
+        request: &ToFiles,
+        memory: Option<&OwnedFd>,
+    ) -> Result<(), String> {
+        if !self.processes.runs(Process::Files) {
+            let started = seqpacket::pair().and_then(|pair| self.launch(Process::Files, pair));
+            started.map_err(|error| format!("the files helper does not start: {error}"))?;
+        }
+        let sent = self.processes.send_with(Process::Files, request, memory.map(AsFd::as_fd));
+        sent.map_err(|error| format!("the files helper does not accept requests: {error}"))
+    }
+
+    /// Hands the plan of an update that has become active to the helper, if there is a plan.
+    pub(super) fn activate_files(
+        &mut self,
+        plan: Option<OwnedFd>,
+        wanted: Digests,
+        stored_on: Option<String>,
+    ) {
+        self.changes.files.wanted = wanted;
+        self.changes.files.plan = None;
+        self.changes.files.serial += 1;
+        let request =
+            ToFiles::Activate { serial: self.changes.files.serial, stored_on: stored_on.clone() };
+        let sent = plan.as_ref().map(|plan| self.send_to_files(&request, Some(plan)));
+        self.changes.files.plan = plan.map(|plan| (plan, stored_on));
+        let (install, install_error) = match sent {
+            None => (Install::Done, String::new()),
+            Some(Ok(())) => (Install::Working, String::new()),
+            Some(Err(why)) => (Install::Failed, why),
+        };
+        self.set_applied(Applied { install, install_error, ..Applied::default() }, true);
+        self.send_partition();
+    }
+
+    /// Relays a sealed message about files from the admin process.
+    pub(crate) fn transfer(&mut self, token: Token, memory: Option<&OwnedFd>) {
+        let sent = match self.processes.state(Process::Files).phase {
+            crate::pid1::processes::Phase::Down => {
+                Err("this node does not know the update".to_owned())
+            }
+            _ => self.send_to_files(&ToFiles::Transfer(token), memory),
+        };
+        if sent.is_err() {
+            self.answer_done(token, sent);
+        }
+    }
+
+    pub(crate) fn files_event(&mut self) {
+        let Some((message, memory)) = self.hear(Process::Files) else { return };
+        let files = &mut self.changes.files;
+        match message {
+            FromFiles::Done(token, result) => self.answer_done(token, result),
+            FromFiles::Reload(id) => files.request_reload(id),
+            FromFiles::Try => self.try_service(memory),
+            FromFiles::Reminder => self.tell_trial(News::Reminder),
+            FromFiles::Cancel => self.tell_trial(News::Cancel),
+            FromFiles::Applied(token, result) => self.handle_installed(token, result),
+            FromFiles::Report(report) => self.files_reported(report),
+            FromFiles::Log(class, text) => self.note(&class, &text),
+        }
+    }
+
+    /// Sends the active update to a restarted files helper, which has undone any trial by then.
+    pub(crate) fn resume_files(&mut self) {
+        let Some((plan, read_from)) = &self.changes.files.plan else { return };
+        let is_stored = self.changes.cluster_file.active.applied.storage == Storage::Stored;
+        let device = self.storage.partition.device();
+        let stored_on = device.filter(|_| is_stored || read_from.is_some());
+        let request = ToFiles::Activate { serial: self.changes.files.serial, stored_on };
+        self.processes.try_send_with(Process::Files, &request, Some(plan.as_fd()));
+        self.send_partition();
+    }
+
+    fn files_reported(&mut self, report: Report) {
+        if report.serial == self.changes.files.serial {
+            let files = &mut self.changes.cluster_file.active.files;
+            let changed = report.digests.iter().any(|(name, new)| files.get(name) != Some(new));
+            files.extend(report.digests);
+            if changed {
+                // They may be the repair for a group that is banned here.
+                self.node.files_replaced(clock::boottime());
+                self.drain();
+            }
+            let old = &self.changes.cluster_file.active.applied;
+            let new = &report.applied;
+            let advanced = (old.install, old.progress) != (new.install, new.progress);
+            self.set_applied(report.applied, advanced);
+        }
+    }
+
+    /// `advanced`: the installation has begun, ended or made progress.
+    fn set_applied(&mut self, new: Applied, advanced: bool) {
+        let timeout = match new.install {
+            Install::Working => Some(HELPER_TIMEOUT),
+            Install::Missing => Some(PEER_TIMEOUT),
+            Install::Done | Install::Failed => None,
+        };
+        let deploying = self.is_deploying();
+        let applied = &mut self.changes.cluster_file.active.applied;
+        *applied =
+            Applied { deploying, certificates: core::mem::take(&mut applied.certificates), ..new };
+        if advanced {
+            self.wait_for_files(timeout.map(|timeout| clock::boottime() + timeout));
+        }
+        self.publish_active();
+    }
+
+    /// Begins, extends or ends the wait for files.
+    fn wait_for_files(&mut self, until: Option<Duration>) {
+        let before = core::mem::replace(&mut self.changes.files.wait_until, until);
+        if until.is_none() {
+            self.send_held(|_| true);
+        }
+        if before.is_some() != until.is_some() {
+            self.update_loading();
+        }
+    }
+
+    /// Whether files are being loaded, with recent progress.
+    pub(crate) fn loads_files(&self) -> bool {
+        self.changes.files.wait_until.is_some()
+    }
+
+    /// Ends a wait for files that has made no progress. Called regularly.
+    pub(crate) fn watch_files(&mut self, now: Duration) {
+        if self.changes.files.wait_until.is_some_and(|until| now >= until) {
+            let text = "loading the applied files makes no progress: services run with older files \
+                        until they arrive";
+            self.note(&Reason::FilesLoading.raised(), text);
+            self.wait_for_files(None);
+        }
+    }
+
+    /// Whether this action on a service has to wait for files. It is sent later then.
+    pub(crate) fn hold_for_files(&mut self, token: Token, action: &Action) -> bool {
+        match *action {
+            Action::Spawn(id, _) => {
+                self.changes.files.service(id).reloader.handle_start(clock::boottime());
+                self.switch_version(id);
+                let has_files = self.plan.duties.service(id).is_some_and(|setup| {
+                    self.awaits_version(id) || self.changes.files.wanted.contains_key(&setup.name)
+                });
+                let waits = has_files && self.loads_files();
+                if waits {
+                    self.changes.files.held.push((id, ToSvc::Act(token, action.clone())));
+                }
+                return waits;
+            }
+            // The start has timed out, or is no longer wanted. Its stop must not overtake it.
+            Action::Terminate(id) | Action::Kill(id) => {
+                self.send_held(|held| held == id);
+                self.changes.files.service(id).reloader.handle_stop();
+            }
+            _ => {}
+        }
+        false
+    }
+
+    fn send_held(&mut self, selected: impl Fn(ServiceId) -> bool) {
+        let files = &mut self.changes.files;
+        for (id, start) in files.held.extract_if(.., |(id, _)| selected(*id)).collect::<Vec<_>>() {
+            self.changes.files.service(id).reloader.handle_start(clock::boottime());
+            self.switch_version(id);
+            // If the svc helper takes no requests, the start fails by its deadline.
+            let _ = self.processes.send(Process::Svc, &start);
+        }
+    }
+
+    /// Takes note of the health checks and exits among the node's inputs.
+    pub(crate) fn observe(&mut self, input: &Input<'_>) {
+        let files = &mut self.changes.files;
+        match *input {
+            Input::Exited(id, _) => {
+                let service = files.service(id);
+                service.days = None;
+                service.days_of_files = None;
+                service.reloader.handle_stop();
+                self.certificate_seen(id, None);
+            }
+            Input::Probed(token, result) => {
+                let mut services = files.services.iter_mut();
+                let Some((&id, service)) =
+                    services.find(|(_, service)| service.probe == Some(token))
+                else {
+                    return;
+                };
+                let is_current = service.reloader.handle_check(clock::boottime(), result.is_ok());
+                let Routes { unserved, unchecked, .. } = service.routes;
+                let caveat = Caveat { is_early: !is_current || unchecked, unserved };
+                let days = service.days.into_iter().chain(service.days_of_files).min();
+                // A failed check may not have seen the certificate.
+                if result.is_ok() || days.is_some() {
+                    self.certificate_seen(ServiceId(id), days);
+                }
+                self.answer_trial(News::Caveat(caveat));
+            }
+            _ => {}
+        }
+    }
+
+    /// Handles the svc helper's answer to `Reload`, and warns if the service ignores the signal.
+    pub(crate) fn handle_reloaded(&mut self, id: ServiceId, found: Option<Readiness>) {
+        if self.changes.files.service(id).reloader.handle_attempt(clock::boottime(), found)
+            && let Some(setup) = self.plan.duties.service(id)
+        {
+            self.note(
+                &Class::WARN,
+                &format!("service {}: it ignores its `reload_signal`", setup.name),
+            );
+            self.tell_trial(News::SignalIgnored(id));
+        }
+    }
+
+    /// Sends the reload signals that are due. Called in every turn of the loop.
+    pub(crate) fn drive_reloads(&mut self, now: Duration) {
+        for (id, Observed { reloader, .. }) in &mut self.changes.files.services {
+            if let Some(needs) = reloader.poll(now)
+                && !self.processes.try_send(Process::Svc, &ToSvc::Reload(ServiceId(*id), needs))
+            {
+                reloader.handle_unsent(now);
+            }
+        }
+    }
+
+    /// Keeps the status up to date, and logs an expiring certificate once a day.
+    fn certificate_seen(&mut self, id: ServiceId, days: Option<i64>) {
+        let Some(name) = self.plan.duties.service(id).map(|setup| &setup.name) else {
+            return;
+        };
+        let known = &mut self.changes.cluster_file.active.applied.certificates;
+        if known.get(name) == days.as_ref() {
+            return;
+        }
+        known.remove(name);
+        if let Some(days) = days {
+            known.insert(name.clone(), days);
+            let text = format!("service {name}: its certificate {}", kodo_api::expiry(days));
+            self.note(&Class::WARN, &text);
+        }
+        self.publish_active();
+    }
+}

@@ -1,0 +1,247 @@
+//! Carries out the tasks of the node's trial, and brings it the helpers' answers.
+
+use std::os::fd::OwnedFd;
+
+use kodo_api::{PeeringTrial, TrialState};
+use kodo_node::io::{Input, ServiceId, Token};
+use kodo_node::trial::{Check, Evidence, Fault, News, Run, Subject, Task};
+use kodo_processes::Process;
+use kodo_processes::bgp::ToBgp;
+use kodo_processes::files::{Candidate, Passed, ToFiles};
+use kodo_processes::filter::ToFilter;
+use kodo_processes::plan::Duties;
+use kodo_processes::svc::ToSvc;
+use kodo_sys::{AsFd as _, clock};
+
+use crate::pid1::Pid1;
+
+#[derive(Debug, Default)]
+pub(super) struct Trial {
+    /// The service that was tried last, and the result of its check command.
+    candidate: Option<Candidate>,
+    check: Option<(Token, Check, Vec<String>)>,
+    /// The [`Task::Apply`] that the files helper works on, and why the last one has failed.
+    applying: Option<Token>,
+    refusal: Option<String>,
+    /// The encoded settings of the staged file.
+    speaker: Vec<u8>,
+    rules: Vec<u8>,
+    /// The trial of the BGP peers, for the status.
+    pub(super) peers: Option<PeeringTrial>,
+}
+
+impl Pid1 {
+    /// Tries the packet filter and the BGP peers of a staged file.
+    pub(super) fn try_settings(&mut self, staged: &Duties, file: u64) {
+        if let Some(rules) = staged.settings.get(&Process::Filter) {
+            self.changes.trial.rules.clone_from(rules);
+            self.tell_trial(News::Try(Subject::Filter));
+        }
+        // A command stages its file several times.
+        let file = kodo_api::hash(file);
+        let is_tried =
+            |peers: &PeeringTrial| peers.file == file && peers.state != TrialState::Undone;
+        if let Some(speaker) = staged.settings.get(&Process::Bgp)
+            && !self.changes.trial.peers.as_ref().is_some_and(is_tried)
+        {
+            self.changes.trial.speaker.clone_from(speaker);
+            self.changes.trial.peers =
+                Some(PeeringTrial { file, state: TrialState::Running, down: Vec::new() });
+            self.tell_trial(News::Try(Subject::Peers));
+        }
+        self.tell_trial(News::Reminder);
+    }
+
+    /// Tries the [`Candidate`] in `memory`.
+    pub(crate) fn try_service(&mut self, memory: Option<OwnedFd>) {
+        let decoded =
+            memory.and_then(|memory| kodo_processes::channel::memory::decode(memory).ok());
+        let Some(candidate): Option<Candidate> = decoded else {
+            return self.log_invalid_message(Process::Files);
+        };
+        let run = match candidate.versions.iter().find(|version| version.id == candidate.id) {
+            Some(version) => Run::Version { restarts: self.restarts_for(version) },
+            None if candidate.reloads => Run::Reload,
+            None => Run::Untouched,
+        };
+        let subject = Subject::Service(candidate.id, run);
+        self.track_presence(candidate.id);
+        self.changes.trial.candidate = Some(candidate);
+        self.changes.trial.check = None;
+        self.changes.trial.refusal = None;
+        self.tell_trial(News::Try(subject));
+    }
+
+    pub(crate) fn tell_trial(&mut self, news: News<'_>) {
+        self.give(Input::Trial(news));
+    }
+
+    /// The same while the node's outputs are being carried out.
+    pub(super) fn answer_trial(&mut self, news: News<'_>) {
+        self.node.handle(clock::boottime(), Input::Trial(news));
+    }
+
+    /// A message that a helper does not take is lost. The node's limits then end the trial.
+    pub(crate) fn perform_trial(&mut self, task: Task) {
+        match task {
+            Task::Check(token, id) => self.start_check(token, id),
+            Task::Apply(token, Subject::Service(id, _)) => {
+                self.changes.trial.applying = Some(token);
+                self.processes.try_send(Process::Files, &ToFiles::Apply(token, id));
+            }
+            Task::Apply(token, Subject::Peers) => {
+                let order = ToBgp::Try(Some(self.changes.trial.speaker.clone()));
+                self.answer_trial(News::Done(token, self.processes.try_send(Process::Bgp, &order)));
+                self.publish_peerings();
+            }
+            Task::Apply(token, Subject::Filter) => {
+                let order = ToFilter::Try(token, self.changes.trial.rules.clone());
+                self.processes.try_send(Process::Filter, &order);
+            }
+            Task::Pass(Subject::Service(id, _), probed) => {
+                let (checked, notes) = match self.changes.trial.check.take() {
+                    Some((_, Check::Passed, notes)) => (true, notes),
+                    Some((_, Check::Doubtful, lines)) if !probed => {
+                        (false, vec![format!("unproven: {}", lines.join("\n    "))])
+                    }
+                    _ => (false, Vec::new()),
+                };
+                let passed =
+                    ToFiles::Passed(self.offer_number(), id, Passed { checked, probed, notes });
+                self.processes.try_send(Process::Files, &passed);
+            }
+            Task::Pass(Subject::Peers, _) => self.report_peers(TrialState::Passed),
+            Task::Pass(Subject::Filter, _) => {
+                self.processes.try_send(Process::Filter, &ToFilter::EndTrial);
+            }
+            Task::Undo(token, fault) => self.undo(token, fault),
+        }
+    }
+
+    fn offer_number(&self) -> u64 {
+        self.changes.trial.candidate.as_ref().map_or(0, |candidate| candidate.offer)
+    }
+
+    fn start_check(&mut self, token: Token, id: ServiceId) {
+        let check =
+            self.changes.trial.candidate.as_ref().and_then(|candidate| candidate.check.clone());
+        let Some(mut check) = check else {
+            return self.answer_trial(News::Checked(token, Check::Absent));
+        };
+        let has_volume = check.setup.root.as_ref().is_some_and(|root| root.volume.is_some());
+        // The node with the volume has the last word.
+        check.is_partial |= has_volume && self.node.is_on_other_node(id);
+        self.changes.trial.check = Some((token, Check::Absent, Vec::new()));
+        let is_sent = kodo_processes::channel::memory::encode(&check).is_ok_and(|memory| {
+            let order = ToSvc::Check(token, id);
+            self.processes.try_send_with(Process::Svc, &order, Some(memory.as_fd()))
+        });
+        if !is_sent {
+            self.changes.trial.refusal =
+                Some("the node is too busy to run the check command: repeat the command".into());
+            self.answer_trial(News::Checked(token, Check::Failed));
+        }
+    }
+
+    pub(crate) fn handle_checked(&mut self, token: Token, check: Check, lines: Vec<String>) {
+        if let Some(known) = self.changes.trial.check.as_mut().filter(|(own, ..)| *own == token) {
+            self.changes.trial.refusal = (check == Check::Failed).then(|| lines.join("\n    "));
+            *known = (token, check, lines);
+            self.tell_trial(News::Checked(token, check));
+        }
+    }
+
+    /// Handles the files helper's answer to `Apply` or `Undo`.
+    pub(super) fn handle_installed(&mut self, token: Token, result: Result<(), String>) {
+        if self.changes.trial.applying.take_if(|own| *own == token).is_none() || result.is_err() {
+            let is_done = result.is_ok();
+            self.changes.trial.refusal =
+                result.err().map(|why| format!("the installation fails: {why}"));
+            return self.tell_trial(News::Done(token, is_done));
+        }
+        let candidate = self.changes.trial.candidate.as_ref();
+        let versions = candidate.map(|candidate| candidate.versions.clone()).unwrap_or_default();
+        let services: Vec<_> = versions
+            .iter()
+            .filter_map(|version| {
+                Some((version.id, version.config.as_ref()?, self.restarts_for(version)))
+            })
+            .collect();
+        self.try_versions(&versions);
+        self.tell_trial(News::Versions(token, &services));
+    }
+
+    /// Passes on how the peers on trial do.
+    pub(crate) fn judge_peers(&mut self, evidence: Evidence, down: Vec<kodo_api::Peering>) {
+        let is_running = |peers: &&mut PeeringTrial| peers.state == TrialState::Running;
+        if let Some(peers) = self.changes.trial.peers.as_mut().filter(is_running) {
+            peers.down = down;
+            self.tell_trial(News::Peers(evidence));
+        }
+    }
+
+    fn report_peers(&mut self, state: TrialState) {
+        self.changes.trial.peers.iter_mut().for_each(|peers| peers.state = state);
+        self.publish_peerings();
+    }
+
+    fn undo(&mut self, token: Token, fault: Option<(Subject, Fault)>) {
+        self.changes.trial.applying = None;
+        self.end_tried_versions();
+        self.processes.try_send(Process::Filter, &ToFilter::EndTrial);
+        if self.changes.trial.peers.is_some() {
+            self.processes.try_send(Process::Bgp, &ToBgp::Try(None));
+            self.report_peers(TrialState::Undone);
+        }
+        let why = fault.map(|(subject, fault)| self.explain_fault(subject, fault));
+        // The svc helper adds the service's last output.
+        if let Some(((_, Fault::Failed(id, _) | Fault::Unhealthy(id, _)), why)) =
+            fault.zip(why.clone())
+            && self.processes.try_send(Process::Svc, &ToSvc::Quote(token, id, why))
+        {
+            return;
+        }
+        self.undo_files(token, why);
+    }
+
+    /// A files helper that is not running has no files on trial, or undoes them when it starts.
+    pub(crate) fn undo_files(&mut self, token: Token, why: Option<String>) {
+        if !self.processes.try_send(Process::Files, &ToFiles::Undo(token, self.offer_number(), why))
+        {
+            self.answer_trial(News::Done(token, true));
+        }
+    }
+
+    fn explain_fault(&mut self, subject: Subject, fault: Fault) -> String {
+        let id = match subject {
+            Subject::Service(id, _) => id,
+            Subject::Peers => return "the routers do not accept the new BGP settings".into(),
+            Subject::Filter => return "the new packet filter cannot be loaded".into(),
+        };
+        let name = |id| self.plan.duties.service(id).map_or("", |setup| &setup.name);
+        match fault {
+            Fault::Refused => self.changes.trial.refusal.take().unwrap_or_default(),
+            Fault::Overdue => format!("{} has passed no health check in time", name(id)),
+            Fault::Failed(id, failure) => {
+                format!("with the update, {} has failed: {failure}", name(id))
+            }
+            Fault::Unhealthy(id, error) => {
+                format!("with the update, {} has failed: health check: {error}", name(id))
+            }
+            Fault::Unserved => format!(
+                "no server of the route {} takes clients: correct its address, start it first, or \
+                 give the route an `emergency` server",
+                self.changes.files.unserved_route(id)
+            ),
+            Fault::SignalIgnored => {
+                "it ignores its `reload_signal`: name the signal that the program handles".into()
+            }
+            Fault::Unmanaged => {
+                "the service must restart, but is unmanaged or in maintenance".into()
+            }
+            Fault::Interrupted => {
+                "its group has failed or stopped during the trial: repeat the command".into()
+            }
+        }
+    }
+}

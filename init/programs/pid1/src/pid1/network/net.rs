@@ -1,0 +1,74 @@
+//! Handles the messages of the net helper.
+
+use kodo_node::fact::Class;
+use kodo_node::io::{ActError, Input, Selection, Token, VipIndex};
+use kodo_processes::Process;
+use kodo_processes::net::{FromNet, Part, ToNet};
+use kodo_sys::link::LinkChange;
+
+use crate::pid1::Pid1;
+
+impl Pid1 {
+    /// Asks the net helper to bind some addresses of a VIP.
+    pub(crate) fn bind(
+        &mut self,
+        token: Token,
+        vip: VipIndex,
+        selection: Selection,
+    ) -> Result<(), ActError> {
+        let port = self.node.port_of(vip).ok_or(ActError::Absent)?;
+        let link = self.network.ports.link(port).ok_or(ActError::Absent)?;
+        let addresses = self.plan.duties.vips.get(usize::from(vip.0));
+        let addresses = selection.of(addresses.ok_or(ActError::Absent)?).collect();
+        self.network.binding = Some(token);
+        self.prepare_balancer_takeover(vip);
+        self.update_gateway_role(vip, true);
+        let request = ToNet::Bind(token, vip, link, addresses);
+        self.processes.send(Process::Net, &request).map_err(|_| ActError::Overdue)
+    }
+
+    pub(crate) fn net_event(&mut self) {
+        let Some((message, descriptor)) = self.hear(Process::Net) else {
+            return;
+        };
+        match message {
+            FromNet::Gate => self.gate_ready(descriptor),
+            FromNet::NoGate(why) => self.no_gate(&why),
+            FromNet::Done(token, result) => {
+                let bound = result.is_ok() && self.network.binding == Some(token);
+                self.give(Input::Done(token, result));
+                if bound {
+                    self.first_address();
+                }
+            }
+            FromNet::Socket(port, kind) => match descriptor {
+                Some(socket) => self.port_socket(port, kind, socket),
+                None => self.log_invalid_message(Process::Net),
+            },
+            FromNet::Ready { port, index, mac, carrier, detail } => {
+                let plan = self.plan.ports().find(|plan| plan.port == port);
+                let role = plan.map_or(String::new(), |plan| plan.name.clone());
+                let text = format!(
+                    "boot: {role} port ready {} ms after PID 1 began, carrier {}",
+                    self.since_start(),
+                    if carrier { "on" } else { "off" },
+                );
+                self.note(&Class::INFO, &text);
+                self.set_net_fault(Part::Port(role), detail.as_deref());
+                self.port_ready(port, index, mac, carrier);
+                self.report_port_to_balancer(port, index);
+            }
+            FromNet::Unusable(part, why) => self.set_net_fault(part, Some(&why)),
+            FromNet::Warning(text) => self.note(&Class::WARN, &text),
+            FromNet::Queues(nic, queues) => {
+                _ = self.processes.try_send(
+                    Process::Admin,
+                    &kodo_processes::admin::FromNode::Queues(nic, queues),
+                );
+            }
+            FromNet::Carrier(index, carrier, backup) => {
+                self.link_change(LinkChange { index, carrier, backup });
+            }
+        }
+    }
+}
