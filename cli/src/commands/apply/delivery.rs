@@ -16,12 +16,13 @@ use kodo_engine::Key;
 use kodo_sealed::transfer::{Extent, Message, Range, Trial};
 use kodo_sys::machine::random;
 
+use super::Apply;
 use super::roots::Deploys;
 use super::started::{self, runs};
-use super::{Apply, changes, patiently};
 use crate::cluster::client::Failure;
 use crate::cluster::nodes::Node;
 use crate::cluster::service_files::ServiceFiles;
+use crate::commands::apply::requests::{changes, retry};
 use crate::error::Error;
 use crate::interrupt::catch_interrupt;
 use crate::output::terminal::{Progress, say};
@@ -143,7 +144,7 @@ impl<'a> Delivery<'a> {
         contents: &HashMap<Id, &[u8]>,
         report: &Sender<u64>,
     ) -> Result<u64, Error> {
-        patiently(|| node.client.post::<()>(api::FILES_OFFER, sealed))
+        retry(|| node.client.post::<()>(api::FILES_OFFER, sealed))
             .map_err(|error| failed(node, error))?;
         let extent = |&Range { id, offset, length }: &Range| {
             let start = usize::try_from(offset).ok()?;
@@ -211,9 +212,10 @@ impl<'a> Delivery<'a> {
         let mut running = Vec::new();
         loop {
             // The group may have moved.
-            let statuses = self.nodes.iter().map(|node| {
-                patiently(|| node.client.status()).map_err(|error| failed(node, error))
-            });
+            let statuses = self
+                .nodes
+                .iter()
+                .map(|node| retry(|| node.client.status()).map_err(|error| failed(node, error)));
             let statuses = statuses.collect::<Result<Vec<Status>, Error>>()?;
             let is_due = |(node, status): &(&Node, &Status)| {
                 let is_standby =
@@ -346,7 +348,7 @@ fn exchange(node: &Node, key: &Key, message: &Message) -> Result<Message, Error>
     let sealed = message.seal(key, nonce).map_err(|_| unexpected(node))?;
     let begun = Instant::now();
     let answer = loop {
-        match patiently(|| node.client.bytes("POST", api::FILES, &sealed)) {
+        match retry(|| node.client.bytes("POST", api::FILES, &sealed)) {
             Err(Failure::Uncertain(..))
                 if begun.elapsed() < CREATION && node.client.status().is_ok() => {}
             answer => break answer,

@@ -8,9 +8,9 @@ use std::time::Instant;
 
 use kodo_api::{self as api, FILTER_TRIAL, FileRead};
 
-use super::patiently;
 use crate::cluster::client::{Client, Failure, Login};
 use crate::cluster::nodes::Node;
+use crate::commands::apply::requests::retry;
 use crate::error::Error;
 use crate::output::terminal::say;
 use crate::wait;
@@ -20,7 +20,7 @@ use crate::wait;
 pub(super) fn prevent(node: &Node, login: &Login, sealed: &[u8], hash: &str) -> Result<(), Error> {
     let name = &node.name;
     say(&format!("{name}: trying the packet filter\n"));
-    patiently(|| node.client.post::<FileRead>(api::FILE, sealed))?;
+    retry(|| node.client.post::<FileRead>(api::FILE, sealed))?;
     let mut was_silent = false;
     let query = || {
         let status = Client::new(vec![node.address.clone()], login).status()?;

@@ -7,9 +7,10 @@ use std::time::Instant;
 use itertools::Itertools as _;
 use kodo_api::{self as api, FileRead, PEERING_TRIAL, PeeringTrial, TrialState};
 
-use super::{Apply, patiently};
+use super::Apply;
 use crate::cluster::client::Failure;
 use crate::cluster::nodes::Node;
+use crate::commands::apply::requests::retry;
 use crate::error::Error;
 use crate::output::terminal::say;
 use crate::wait;
@@ -46,7 +47,7 @@ fn try_on(asked: &Apply, node: &Node, sealed: &[u8], hash: &str) -> Result<(), E
         "{name}: trying the BGP peers, for up to {} s; changed sessions restart\n",
         PEERING_TRIAL.as_secs()
     ));
-    patiently(|| node.client.post::<FileRead>(api::FILE, sealed))?;
+    retry(|| node.client.post::<FileRead>(api::FILE, sealed))?;
     let begun = Instant::now();
     let mut has_begun = false;
     let ended = wait::until(3 * PEERING_TRIAL, || {

@@ -9,10 +9,11 @@ use kodo_image::deploy::Deploy;
 use kodo_sealed::manifest::Manifest;
 use kodo_sealed::root::Root;
 
-use super::{Apply, Content, Mode, change, check_missing};
+use super::{Apply, Mode, change, check_missing};
 use crate::cluster::access::Access;
 use crate::cluster::nodes::{self, Node};
 use crate::cluster::service_files::ServiceFiles;
+use crate::commands::apply::comparison::Content;
 use crate::error::Error;
 use crate::local::cluster_file::loaded;
 use crate::output::terminal::say;

@@ -13,9 +13,9 @@ use kodo_host_tools::Steps;
 use kodo_image::apt::Lock;
 use kodo_image::deploy::{self, Deploy};
 
-use super::install;
 use crate::cluster::nodes::Node;
 use crate::commands::apply::Apply;
+use crate::commands::apply::requests::install;
 use crate::error::Error;
 
 /// New roots by the names of their services.

@@ -1,6 +1,6 @@
 //! Hands the admin process's requests to the parts of the loop that they concern.
 
-use std::os::fd::{AsFd as _, AsFd, OwnedFd};
+use std::os::fd::{AsFd, OwnedFd};
 
 use kodo_node::io::{Input, Token};
 use kodo_processes::Process;

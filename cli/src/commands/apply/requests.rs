@@ -1,0 +1,105 @@
+//! Sends a change to the nodes, and reads their answers.
+
+use std::fmt::Write as _;
+use std::thread::sleep;
+
+use kodo_api as api;
+use kodo_api::{FileRead, Install, Status};
+
+use super::storage::applied;
+use crate::cluster::client::Failure;
+use crate::cluster::nodes::Node;
+use crate::error::Error;
+use crate::output::terminal::say;
+use crate::wait;
+
+/// Tries for a request that a busy node does not answer in time.
+const TRIES: usize = 5;
+
+/// Whether a node has installed the files of its active update. An earlier release does at once.
+pub(super) fn install(status: &Status) -> Install {
+    applied(status).map_or(Install::Done, |applied| applied.install)
+}
+
+/// Whether any node reports a change of `service` that satisfies `predicate`.
+pub(super) fn changes(
+    read: &[FileRead],
+    service: &str,
+    predicate: fn(&api::Change) -> bool,
+) -> bool {
+    read.iter().any(|verdict| {
+        verdict.has_change(|change| {
+            change.table == "service" && change.name == service && predicate(change)
+        })
+    })
+}
+
+/// Whether a change makes a new version of a service: it needs a restart or alters the health
+/// check.
+pub(super) fn is_new_version(change: &api::Change) -> bool {
+    change.cost == api::Cost::Restart || change.key == "probe"
+}
+
+/// The nodes' task with a file.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Step {
+    /// Report the differences.
+    Compare,
+    /// Store it until all nodes switch together.
+    Stage,
+    /// Take only the services' files from it, because the nodes run this cluster file already.
+    Serve,
+}
+
+/// Sends the file to every node and shows each verdict. Fails when a node refuses it.
+pub(super) fn verdicts(nodes: &[Node], sealed: &[u8], step: Step) -> Result<Vec<FileRead>, Error> {
+    let stage = step != Step::Compare;
+    let path = if stage { api::FILE } else { api::FILE_DIFF };
+    let mut read = Vec::new();
+    let mut refused = String::new();
+    let mut unknown = false;
+    for node in nodes {
+        match retry(|| node.client.post::<FileRead>(path, sealed)) {
+            Ok(verdict) => {
+                if stage {
+                    say(&format!("{}: accepted\n", node.name));
+                }
+                read.push(verdict);
+            }
+            Err(Failure::Refused(_, error)) => {
+                let _ = writeln!(refused, "{} refuses the file: {}", node.name, error.error);
+                // Another command may be on its way through the nodes.
+                if stage {
+                    break;
+                }
+            }
+            Err(failure) => {
+                unknown = true;
+                let _ = writeln!(refused, "{}: {failure}", node.name);
+            }
+        }
+    }
+    if refused.is_empty() {
+        return Ok(read);
+    }
+    refused.push_str(if step == Step::Serve && !read.is_empty() {
+        "The others serve the new files. Apply it again."
+    } else {
+        "Nothing was changed anywhere."
+    });
+    Err(if unknown { Error::unknown(refused) } else { Error::refused(refused) })
+}
+
+/// Repeats a request while the node reads another file or restarts its API.
+pub(super) fn retry<T>(mut ask: impl FnMut() -> Result<T, Failure>) -> Result<T, Failure> {
+    let mut tries = 1;
+    loop {
+        match ask() {
+            Err(Failure::Unreachable(_) | Failure::Uncertain(..)) if tries < TRIES => {}
+            Err(Failure::Refused(_, error)) if tries < TRIES && error.is_busy() => {}
+            answer => return answer,
+        }
+        tries += 1;
+        sleep(wait::LONGEST_PAUSE);
+    }
+}
