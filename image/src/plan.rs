@@ -23,8 +23,7 @@ use std::cell::RefCell;
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use kodo_config::cluster::{Cluster, End, Firmware, PathKind, ServiceKind, Volume};
-use kodo_config::cluster::{Console, Image};
+use kodo_config::cluster::{Cluster, Console, End, Firmware, Image, PathKind, ServiceKind, Volume};
 use kodo_config::files::{DIRECTORY, Listing};
 use kodo_config::start::{COMMON_FILTER, FILTERS};
 use kodo_config::{Diagnostic, FileKind, Severity, seccomp};
@@ -220,7 +219,7 @@ pub fn load_text(cluster_file: &Path, text: String) -> Result<(Plan, Vec<Diagnos
         announces: !cluster.bgp.is_empty(),
         modules: ports::modules(&cluster)
             .chain(crate::volumes::modules(&cluster.volumes))
-            .chain(kodo_config::ipvs::modules(&cluster.balancers))
+            .chain(kodo_settings::balancer::modules(&cluster.balancers))
             .chain(
                 cluster
                     .filter

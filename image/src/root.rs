@@ -32,6 +32,7 @@ use kodo_config::cluster::{
 use kodo_config::files::{IdHasher, modified};
 use kodo_config::start::{Launch, Start, default_users};
 use kodo_settings::backup;
+use kodo_settings::service::{AGENT_RUNNER, STARTER};
 
 use self::patterns::Matches;
 pub use self::patterns::Patterns;
@@ -223,9 +224,9 @@ fn unnamed(wanted: &Wanted, repository: &Repository, progress: &mut dyn Progress
     if let Some(agent) = &root.agent {
         prepare(&mut tree, agent, &wanted.name, progress)?;
     }
-    put(&mut tree, Root::STARTER, 0o755, Vec::new(), OWN_PROGRAM)?;
+    put(&mut tree, STARTER, 0o755, Vec::new(), OWN_PROGRAM)?;
     if wanted.is_backup {
-        link(&mut tree, backup::PROGRAM, Root::STARTER)?;
+        link(&mut tree, backup::PROGRAM, STARTER)?;
     }
     let writable = root.writable.iter().map(String::as_str);
     let places = ["/dev", "/proc"].into_iter().chain(wanted.volume.as_deref());
@@ -421,10 +422,10 @@ fn prepare(
     service: &str,
     progress: &mut dyn Progress,
 ) -> Result<()> {
-    put(tree, Agent::RUNNER, 0o755, Vec::new(), OWN_PROGRAM)?;
+    put(tree, AGENT_RUNNER, 0o755, Vec::new(), OWN_PROGRAM)?;
     for name in Agent::SCORE {
         // The link replaces Pacemaker's own program of this name.
-        link(tree, name, Agent::RUNNER)?;
+        link(tree, name, AGENT_RUNNER)?;
     }
     if matches!(agent.provider, Provider::Ocf(_)) {
         return Ok(());

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 
 use kodo_config::cluster::{Cluster, NicRole, Node, Proxy, Service};
 use kodo_config::files::{File, Listing};
-use kodo_config::haproxy;
+use kodo_generators::haproxy;
 use kodo_transport::tls::Identity;
 
 use crate::error::{Error, Result};
@@ -137,7 +137,11 @@ fn search(secrets: &Secrets, service: &Service, found: &Found, content: &[u8]) -
 
 fn generated(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<File>> {
     let file = |path: String, text: String| File { path, mode: 0o644, content: text.into_bytes() };
-    let configuration = haproxy::configuration(cluster, service);
+    let configuration = haproxy::configuration(
+        &cluster.proxies_of(service).collect::<Vec<_>>(),
+        service.port,
+        &cluster.proxy_peers(),
+    );
     let mut files = vec![file(haproxy::CONFIGURATION.into(), configuration.clone())];
     let mut expiries = Vec::new();
     for proxy in cluster.proxies_of(service) {

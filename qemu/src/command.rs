@@ -1,7 +1,6 @@
 //! The lab's commands, from the prompt, a second terminal or a script.
 //!
-//! Owns the syntax: it parses words into a [`Command`], and its error messages name the expected
-//! word. A [`Session`] executes the command.
+//! Owns the syntax. The doc comments of [`Command`] are its help. A [`Session`] executes a command.
 
 mod exec;
 mod expr;
@@ -9,124 +8,279 @@ pub(crate) mod help;
 pub(crate) mod script;
 
 use std::net::IpAddr;
-use std::str::FromStr;
 use std::time::Duration;
 
-use serde_json::{Value as Json, json};
+use clap::{Args, CommandFactory as _, Parser, ValueEnum};
 
-pub(crate) use exec::{Outcome, Session};
-
+pub(crate) use self::exec::{Outcome, Session};
+use self::expr::Expr;
 use crate::error::{Error, Result};
 use crate::lab::{FtpMode, Parting};
 use crate::network::fabric::Direction;
 use crate::network::mac::EtherType;
-use expr::Expr;
+use crate::time::parse_duration;
 
-/// Default timeout of `wait`.
-const WAIT: Duration = Duration::from_secs(60);
+#[derive(Clone, Debug, PartialEq, Parser)]
+#[command(multicall = true, disable_help_subcommand = true, disable_help_flag = true)]
+pub(crate) enum Command {
+    /// Show nodes, paths, VIP, client and faults
+    Status,
+    /// List the cables with their faults and counters
+    Cables,
+    /// Print the addresses of the nodes' APIs on this host, for KODO_NODE
+    Nodes,
+    /// Switch the power of a machine, or of `all`; `button` asks it to shut down
+    Power { switch: Switch, node: String },
+    /// Press the reset button
+    Reset { node: String },
+    /// Send a non-maskable interrupt
+    Nmi { node: String },
+    /// Stop a machine with its clocks, as hypervisors do
+    Pause { node: String },
+    /// Resume a paused machine
+    Resume { node: String },
+    /// Stop a machine while its clocks keep running
+    Stall { node: String },
+    /// Resume a stalled machine
+    Unstall { node: String },
+    /// Make a machine's disk return errors, until `power off`
+    Faildisk { node: String },
+    /// Make a machine's disk stop answering
+    Hangdisk { node: String },
+    /// Let a hanging disk answer again
+    Unhangdisk { node: String },
+    #[command(subcommand)]
+    Disk(Disk),
+    /// Set a machine's temperature in C: it is hot at 95, and may power off at 100
+    Heat { node: String, degrees: u8 },
+    /// Pull a cable: both ends lose the carrier, at once or after TIME
+    Cut {
+        cable: String,
+        #[arg(value_parser = time)]
+        time: Option<Duration>,
+    },
+    /// Drop all frames, but keep the carrier
+    Drop(Cable),
+    /// Drop all frames that END sends
+    Oneway { cable: String, end: String },
+    /// Lose frames, or bytes of a serial link: `loss crossover 30%`
+    Loss(Random),
+    /// Delay frames: `delay crossover 50ms 20ms`
+    Delay {
+        #[command(flatten)]
+        cable: Cable,
+        #[arg(value_parser = time)]
+        time: Duration,
+        #[arg(value_parser = time)]
+        jitter: Option<Duration>,
+    },
+    /// Duplicate frames
+    Dup(Random),
+    /// Hold frames back, so that later ones overtake them
+    Reorder {
+        #[command(flatten)]
+        fault: Random,
+        #[arg(value_parser = time)]
+        hold: Option<Duration>,
+    },
+    /// Flip bits
+    Corrupt(Random),
+    /// Drop the frames of some EtherTypes, or of `none`: `filter lan-node1 kodo`
+    Filter {
+        #[command(flatten)]
+        cable: Cable,
+        #[arg(value_parser = ether_type)]
+        types: Vec<Option<EtherType>>,
+    },
+    /// Add RATE random bytes a second to a serial link
+    Noise {
+        #[command(flatten)]
+        cable: Cable,
+        rate: u32,
+    },
+    /// Partition the network between A and B; with `to B` or `-> B`, only frames from A are lost
+    #[command(mut_arg("b", |b| b.required_unless_present("to")))]
+    Part {
+        #[command(flatten)]
+        hosts: Hosts,
+        #[arg(long, value_name = "SWITCH")]
+        on: Option<String>,
+    },
+    /// Plug the cable A in and end its faults, or those of `all`; or end a partition
+    Heal(Hosts),
+    /// Add a foreign host that answers for ADDRESS; its cable is lan-NAME
+    Stranger { name: String, address: IpAddr },
+    /// Download a file through the first FTP balancer, and show the dialogue
+    Ftp {
+        #[arg(default_value = "passive")]
+        mode: FtpMode,
+    },
+    /// Move a group, and prefer NODE from then on, except with `once`
+    Move {
+        group: String,
+        node: String,
+        #[arg(value_parser = ["once"])]
+        once: Option<String>,
+    },
+    /// Turn maintenance mode on or off
+    Maintenance {
+        #[arg(value_parser = ["on", "off"])]
+        state: String,
+    },
+    /// Make the cluster leave a group alone
+    Unmanage { group: String },
+    /// Let the cluster act on a group again
+    Manage { group: String },
+    /// Keep all groups off a node
+    Standby { node: String },
+    /// Let a node run groups again
+    Online { node: String },
+    /// Confirm to a node that its silent peers are dead
+    Takeover { node: String },
+    /// Break a node from inside: service-kill, kernel-panic, pid1-stuck or pid1-dies
+    Drill { node: String, kind: String },
+    /// Shut a node down gracefully: power-off or reboot
+    Halt { node: String, kind: String },
+    /// Show a machine's console as it prints, until `watch off`
+    Watch { node: String },
+    /// Show the end of a machine's console
+    Console {
+        node: String,
+        #[arg(default_value_t = 30)]
+        lines: usize,
+    },
+    /// Type a line on a machine's console
+    Type { node: String, text: Vec<String> },
+    /// Show what happened, with milliseconds
+    Timeline { lines: Option<usize> },
+    /// Show outages, and times with two owners of a VIP, since the mark
+    Judge,
+    /// Count outages, overlaps and lines from here
+    Mark,
+    /// Wait until EXPR holds, by default for 60s; see `help expr`
+    Wait {
+        expr: Vec<String>,
+        #[arg(long, value_name = "TIME", value_parser = time, default_value = "60s")]
+        within: Duration,
+    },
+    /// Fail unless EXPR holds now
+    Expect { expr: Vec<String> },
+    /// Let time pass
+    Idle {
+        #[arg(value_parser = time)]
+        time: Duration,
+    },
+    /// Put a remark into the timeline
+    Note { text: Vec<String> },
+    /// Write the timeline and the captures to the lab's directory
+    Save,
+    /// Show this list, or one command, or `expr`
+    #[command(alias = "?")]
+    Help { command: Option<String> },
+    /// Power everything off and exit
+    #[command(alias = "exit")]
+    Quit,
+}
 
-/// Actions on a machine's power and processor.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, ValueEnum)]
 pub(crate) enum Switch {
     On,
     Off,
     Reset,
     Button,
-    Nmi,
-    Pause,
-    Resume,
-    Stall,
-    Unstall,
-    FailDisk,
-    HangDisk,
-    UnhangDisk,
 }
 
-/// Actions on a disk that can be plugged into a machine.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum DiskAction {
-    /// With so many megabytes.
-    New(u64),
-    Fill,
-    Plug(String),
-    Pull(String),
+#[derive(Clone, Debug, PartialEq, clap::Subcommand)]
+pub(crate) enum Disk {
+    /// Make a blank disk
+    New { serial: String, mb: u64 },
+    /// Give an unplugged disk another system's data
+    Fill { serial: String },
+    /// Plug a disk into a machine
+    Plug { serial: String, node: String },
+    /// Pull a disk out without warning
+    Pull { serial: String, node: String },
 }
 
-/// A fault on a cable. Probabilities are 0 to 1.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Fault {
-    Drop,
-    /// Frames arrive later by the first time, plus at most the second.
-    Delay(Duration, Duration),
-    Loss(f64),
-    Duplicate(f64),
-    /// Frames are held back for this long, and later ones overtake them.
-    Reorder(f64, Option<Duration>),
-    Corrupt(f64),
-    /// Frames of these EtherTypes do not pass; with an empty list, all pass.
-    Filter(Vec<EtherType>),
-    /// Random bytes per second.
-    Noise(u32),
+// A cable, or one direction of it.
+#[derive(Clone, Debug, PartialEq, Args)]
+pub(crate) struct Cable {
+    #[arg(value_name = "CABLE")]
+    name: String,
+    #[arg(long, value_name = "END", conflicts_with = "to")]
+    from: Option<String>,
+    #[arg(long, value_name = "END")]
+    to: Option<String>,
 }
 
-/// One command; [`help`] describes each.
-#[derive(Clone, Debug, PartialEq)]
-pub(crate) enum Command {
-    Help(Option<String>),
-    Status,
-    Cables,
-    /// Prints the addresses of the nodes' APIs on this host.
-    Nodes,
-    /// Switches one machine; `None` for all machines.
-    Power(Switch, Option<String>),
-    Heat(String, u8),
-    /// Acts on the disk with this serial number.
-    Disk(String, DiskAction),
-    /// Cuts a cable. With a delay, the carrier is lost only after that delay.
-    Cut(String, Option<Duration>),
-    /// Puts a cable back and ends its faults; `None` for all cables.
-    Heal(Option<String>),
-    Part(Parting),
-    Join(Parting),
-    Fault(String, Fault, Direction),
-    /// Sends an order to the API of a node, or of the first one that answers.
-    Ask {
-        node: Option<String>,
-        /// The text for the timeline.
-        what: String,
-        order: &'static str,
-        body: Json,
-    },
-    Console(String, usize),
-    /// Starts to show new lines of a console, or stops.
-    Watch(Option<String>),
-    Type(String, String),
-    /// Shows the timeline, or only so many of its last lines.
-    Timeline(Option<usize>),
-    Judge,
-    Mark,
-    Wait(Expr, Duration),
-    Expect(Expr),
-    Idle(Duration),
-    Stranger(String, IpAddr),
-    Ftp(FtpMode),
-    Note(String),
-    Save,
-    Quit,
+impl Cable {
+    fn direction(&self) -> Direction {
+        let from = self.from.clone().map(Direction::From);
+        from.or(self.to.clone().map(Direction::To)).unwrap_or(Direction::Both)
+    }
+}
+
+// A fault that hits some of a cable's frames.
+#[derive(Clone, Debug, PartialEq, Args)]
+pub(crate) struct Random {
+    #[command(flatten)]
+    cable: Cable,
+    #[arg(value_parser = probability)]
+    chance: f64,
+}
+
+#[derive(Clone, Debug, PartialEq, Args)]
+pub(crate) struct Hosts {
+    a: String,
+    b: Option<String>,
+    #[arg(long, value_name = "B", conflicts_with = "b")]
+    to: Option<String>,
+}
+
+impl Hosts {
+    /// The partition between two hosts; `None` if only one is named.
+    fn partition(&self) -> Option<Parting> {
+        let both_ways = self.b.as_ref().map(|b| Parting::between(&self.a, b));
+        both_ways.or(self.to.as_ref().map(|to| Parting::one_way(&self.a, to)))
+    }
 }
 
 impl Command {
     /// Parses one line; `None` for a blank line or a comment.
     pub(crate) fn parse(line: &str) -> Result<Option<Self>> {
         let words = words(line)?;
-        let Some((verb, rest)) = words.split_first() else {
-            return Ok(None);
-        };
-        let mut words = Words { verb, rest };
-        let command = words.command(line)?;
-        words.end()?;
+        let Some(verb) = words.first() else { return Ok(None) };
+        let command = Self::try_parse_from(with_options(&words)).map_err(|error| {
+            let text = error.to_string();
+            let paragraphs = text.split("\n\n").take_while(|text| !text.starts_with("Usage:"));
+            let cause: Vec<&str> = paragraphs.flat_map(str::split_whitespace).skip(1).collect();
+            Error::Command(format!("{}\n{}", cause.join(" "), help::usage(verb).trim_end()))
+        })?;
+        if let Command::Wait { expr, .. } | Command::Expect { expr } = &command {
+            expression(expr)?;
+        }
         Ok(Some(command))
     }
+}
+
+/// Options are typed last and without dashes, as in `from node1`. This writes them as clap does.
+fn with_options(words: &[String]) -> Vec<String> {
+    let commands = Command::command();
+    let Some(command) = commands.find_subcommand(&words[0]).filter(|it| !it.has_subcommands())
+    else {
+        return words.to_vec();
+    };
+    let mut options = Vec::new();
+    let mut operands = &words[1..];
+    while let [before @ .., name, value] = operands {
+        let name = if name == "->" { "to" } else { name };
+        if !command.get_arguments().any(|argument| argument.get_long() == Some(name)) {
+            break;
+        }
+        options.push(format!("--{name}={value}"));
+        operands = before;
+    }
+    [&words[..1], &options, &["--".to_owned()], operands].concat()
 }
 
 /// Splits a line at blanks. Double quotes keep blanks, `#` begins a comment.
@@ -152,329 +306,26 @@ fn words(line: &str) -> Result<Vec<String>> {
     Ok(words)
 }
 
-struct Words<'a> {
-    verb: &'a str,
-    rest: &'a [String],
+/// Parses the words of `wait` or `expect`.
+fn expression(words: &[String]) -> Result<Expr> {
+    let quoted =
+        |word: &String| if word.contains(' ') { format!("\"{word}\"") } else { word.clone() };
+    Expr::parse(&words.iter().map(quoted).collect::<Vec<_>>().join(" "))
 }
 
-impl<'a> Words<'a> {
-    fn command(&mut self, line: &str) -> Result<Command> {
-        let machine = |words: &mut Self, switch| {
-            let node = words.word("a node, or `all`")?;
-            let node = (node != "all").then(|| node.to_owned());
-            Ok(Command::Power(switch, node))
-        };
-        Ok(match self.verb {
-            "help" | "?" => Command::Help(self.optional().map(str::to_owned)),
-            "status" => Command::Status,
-            "cables" => Command::Cables,
-            "nodes" => Command::Nodes,
-            "power" => {
-                let switch = match self.word("on, off, reset or button")? {
-                    "on" => Switch::On,
-                    "off" => Switch::Off,
-                    "reset" => Switch::Reset,
-                    "button" => Switch::Button,
-                    other => return Err(self.bad(other, "on, off, reset or button")),
-                };
-                return machine(self, switch);
-            }
-            "reset" => return machine(self, Switch::Reset),
-            "nmi" => return machine(self, Switch::Nmi),
-            "pause" => return machine(self, Switch::Pause),
-            "resume" => return machine(self, Switch::Resume),
-            "stall" => return machine(self, Switch::Stall),
-            "unstall" => return machine(self, Switch::Unstall),
-            "faildisk" => return machine(self, Switch::FailDisk),
-            "hangdisk" => return machine(self, Switch::HangDisk),
-            "unhangdisk" => return machine(self, Switch::UnhangDisk),
-            "disk" => self.disk()?,
-            "heat" => {
-                let node = self.owned("a node")?;
-                Command::Heat(node, self.number("degrees Celsius")?)
-            }
-            "cut" => Command::Cut(self.owned("a cable")?, self.optional_time()),
-            "heal" => {
-                let what = self.word("a cable, two stations, or `all`")?;
-                if self.rest.is_empty() {
-                    Command::Heal((what != "all").then(|| what.to_owned()))
-                } else {
-                    Command::Join(self.between(what)?)
-                }
-            }
-            "part" => {
-                let from = self.word("two stations: `part node1 node3`")?;
-                let parting = self.between(from)?;
-                Command::Part(match self.optional() {
-                    None => parting,
-                    Some("on") => parting.on(self.word("a switch or cable after `on`")?),
-                    Some(other) => return Err(self.bad(other, "on SWITCH, or nothing")),
-                })
-            }
-            "drop" | "delay" | "loss" | "dup" | "reorder" | "corrupt" | "oneway" | "filter"
-            | "noise" => self.fault()?,
-            "move" | "maintenance" | "manage" | "unmanage" | "standby" | "online" => {
-                self.order()?
-            }
-            "takeover" | "drill" | "halt" => self.order_to_node()?,
-            "console" => {
-                let node = self.owned("a node")?;
-                Command::Console(node, self.lines()?.unwrap_or(30))
-            }
-            "watch" => {
-                let node = self.owned("a node, or `off`")?;
-                Command::Watch((node != "off").then_some(node))
-            }
-            "type" => Command::Type(self.owned("a node")?, self.all()),
-            "timeline" => Command::Timeline(self.lines()?),
-            "judge" => Command::Judge,
-            "mark" => Command::Mark,
-            "wait" => {
-                let (text, within) = self.expression()?;
-                Command::Wait(Expr::parse(&text)?, within.unwrap_or(WAIT))
-            }
-            "expect" => {
-                let (text, within) = self.expression()?;
-                if within.is_some() {
-                    return Err(Error::Command(
-                        "`expect` is about now; `wait … within …` waits".to_owned(),
-                    ));
-                }
-                Command::Expect(Expr::parse(&text)?)
-            }
-            "idle" => Command::Idle(self.time("how long")?),
-            "stranger" => {
-                let name = self.owned("a name for it")?;
-                let address = self.word("its address")?;
-                let parsed = address.parse().map_err(|_| self.bad(address, "an IP address"));
-                Command::Stranger(name, parsed?)
-            }
-            "ftp" => Command::Ftp(match self.optional() {
-                None | Some("passive") => FtpMode::Passive,
-                Some("active") => FtpMode::Active,
-                Some(other) => return Err(self.bad(other, "active or passive")),
-            }),
-            "note" => Command::Note(self.all()),
-            "save" => Command::Save,
-            "quit" | "exit" => Command::Quit,
-            other => {
-                let near = help::nearest(other)
-                    .map(|near| format!(" Did you mean `{near}`?"))
-                    .unwrap_or_default();
-                let line = line.trim();
-                return Err(Error::Command(format!(
-                    "`{line}`: there is no command `{other}`.{near} `help` lists them."
-                )));
-            }
-        })
-    }
-
-    fn disk(&mut self) -> Result<Command> {
-        const ACTIONS: &str = "new, fill, plug or pull";
-        let word = self.word(ACTIONS)?;
-        let serial = self.owned("a serial number")?;
-        let action = match word {
-            "new" => DiskAction::New(self.number("its size in MB")?),
-            "fill" => DiskAction::Fill,
-            "plug" => DiskAction::Plug(self.owned("a node")?),
-            "pull" => DiskAction::Pull(self.owned("a node")?),
-            other => return Err(self.bad(other, ACTIONS)),
-        };
-        Ok(Command::Disk(serial, action))
-    }
-
-    /// An order for the cluster, which any node can take.
-    fn order(&mut self) -> Result<Command> {
-        let what = format!("{} {}", self.verb, self.rest.join(" "));
-        let (order, body) = match self.verb {
-            "move" => {
-                let group = self.word("a group")?;
-                let node = self.word("a node")?;
-                let mut body = json!({"group": group, "node": node});
-                match self.optional() {
-                    None => {}
-                    Some("once") => body["once"] = true.into(),
-                    Some(other) => return Err(self.bad(other, "once, or nothing")),
-                }
-                ("move", body)
-            }
-            "maintenance" => match self.word("on or off")? {
-                state @ ("on" | "off") => ("maintenance", json!({"on": state == "on"})),
-                other => return Err(self.bad(other, "on or off")),
-            },
-            "manage" | "unmanage" => {
-                let group = self.word("a group")?;
-                ("manage", json!({"group": group, "on": self.verb == "manage"}))
-            }
-            _ => {
-                let node = self.word("a node")?;
-                ("standby", json!({"node": node, "on": self.verb == "standby"}))
-            }
-        };
-        Ok(Command::Ask { node: None, what, order, body })
-    }
-
-    /// An order that concerns the node that gets it.
-    fn order_to_node(&mut self) -> Result<Command> {
-        let (node, order, kinds) = match self.verb {
-            "takeover" => ("the node that is to take over", "takeover-anyway", None),
-            "drill" => ("a node", "drill", Some("service-kill, kernel-panic or pid1-stuck")),
-            _ => ("a node", "halt", Some("power-off or reboot")),
-        };
-        let node = Some(self.owned(node)?);
-        let kind = kinds.map(|kinds| self.word(kinds)).transpose()?;
-        let (what, body) = match kind {
-            None => (self.verb.to_owned(), json!({})),
-            Some(kind) => (format!("{} {kind}", self.verb), json!({"kind": kind})),
-        };
-        Ok(Command::Ask { node, what, order, body })
-    }
-
-    fn fault(&mut self) -> Result<Command> {
-        let cable = self.owned("a cable")?;
-        if self.verb == "oneway" {
-            let from = self.owned("the end whose frames are lost")?;
-            return Ok(Command::Fault(cable, Fault::Drop, Direction::From(from)));
-        }
-        let fault = match self.verb {
-            "drop" => Fault::Drop,
-            "delay" => {
-                let delay = self.time("how long")?;
-                let jitter = self.optional_time();
-                Fault::Delay(delay, jitter.unwrap_or_default())
-            }
-            "loss" => Fault::Loss(self.chance()?),
-            "dup" => Fault::Duplicate(self.chance()?),
-            "reorder" => {
-                let chance = self.chance()?;
-                Fault::Reorder(chance, self.optional_time())
-            }
-            "corrupt" => Fault::Corrupt(self.chance()?),
-            "noise" => Fault::Noise(self.number("random bytes a second")?),
-            _ => {
-                let mut kinds = Vec::new();
-                while let [word, rest @ ..] = self.rest
-                    && word != "from"
-                    && word != "to"
-                {
-                    if word != "none" {
-                        kinds.push(word.parse().map_err(Error::Command)?);
-                    }
-                    self.rest = rest;
-                }
-                Fault::Filter(kinds)
-            }
-        };
-        let direction = match self.optional() {
-            None => Direction::Both,
-            Some("from") => Direction::From(self.owned("an end of the cable")?),
-            Some("to") => Direction::To(self.owned("an end of the cable")?),
-            Some(other) => return Err(self.bad(other, "from END, to END, or nothing")),
-        };
-        Ok(Command::Fault(cable, fault, direction))
-    }
-
-    /// Parses the rest of `A B` or `A -> B`.
-    fn between(&mut self, from: &str) -> Result<Parting> {
-        let wanted = "a second station, or `->` and one";
-        Ok(match self.word(wanted)? {
-            // `to` exists because a shell would treat `>` as a redirection.
-            "->" | "to" => Parting::one_way(from, self.word("the host that receives nothing")?),
-            to => Parting::between(from, to),
-        })
-    }
-
-    /// Joins `A and B … [within TIME]` back into a text.
-    fn expression(&mut self) -> Result<(String, Option<Duration>)> {
-        let rest = std::mem::take(&mut self.rest);
-        let (words, within) = match rest {
-            [words @ .., last, time] if last == "within" => (words, Some(time)),
-            words => (words, None),
-        };
-        let within = within
-            .map(|time| duration(time).ok_or_else(|| self.bad(time, "a time like 20s or 500ms")));
-        // Restores the quotes around words with blanks.
-        let quoted =
-            |word: &String| if word.contains(' ') { format!("\"{word}\"") } else { word.clone() };
-        let words: Vec<String> = words.iter().map(quoted).collect();
-        Ok((words.join(" "), within.transpose()?))
-    }
-
-    fn optional(&mut self) -> Option<&'a str> {
-        let (first, rest) = self.rest.split_first()?;
-        self.rest = rest;
-        Some(first)
-    }
-
-    fn word(&mut self, what: &str) -> Result<&'a str> {
-        self.optional().ok_or_else(|| Error::Command(format!("`{}` needs {what}", self.verb)))
-    }
-
-    fn owned(&mut self, what: &str) -> Result<String> {
-        self.word(what).map(str::to_owned)
-    }
-
-    fn all(&mut self) -> String {
-        std::mem::take(&mut self.rest).join(" ")
-    }
-
-    fn number<T: FromStr>(&mut self, what: &str) -> Result<T> {
-        let word = self.word(what)?;
-        word.parse().map_err(|_| self.bad(word, what))
-    }
-
-    fn lines(&mut self) -> Result<Option<usize>> {
-        let lines = !self.rest.is_empty();
-        lines.then(|| self.number("a number of lines")).transpose()
-    }
-
-    fn time(&mut self, what: &str) -> Result<Duration> {
-        let word = self.word(&format!("{what}, like 20s or 500ms"))?;
-        duration(word).ok_or_else(|| self.bad(word, "a time like 20s or 500ms"))
-    }
-
-    fn optional_time(&mut self) -> Option<Duration> {
-        let time = self.rest.first().and_then(|word| duration(word))?;
-        self.rest = &self.rest[1..];
-        Some(time)
-    }
-
-    fn chance(&mut self) -> Result<f64> {
-        let word = self.word("a chance like 30%")?;
-        let number: Option<f64> = word.trim_end_matches('%').parse().ok();
-        let fits = number.filter(|percent| (0.0..=100.0).contains(percent));
-        fits.map(|percent| percent / 100.0).ok_or_else(|| self.bad(word, "a chance like 30%"))
-    }
-
-    fn end(&self) -> Result<()> {
-        match self.rest {
-            [] => Ok(()),
-            rest => Err(Error::Command(format!(
-                "`{}` does not know what to do with `{}`",
-                self.verb,
-                rest.join(" ")
-            ))),
-        }
-    }
-
-    fn bad(&self, word: &str, wanted: &str) -> Error {
-        Error::Command(format!("`{}` needs {wanted}, not `{word}`", self.verb))
-    }
+fn time(text: &str) -> Result<Duration, &'static str> {
+    parse_duration(text).ok_or("write a time such as 20s or 500ms")
 }
 
-/// Parses `250ms`, `2s`, `1.5s`, `3min`; a number without a unit is in milliseconds.
-pub(crate) fn duration(text: &str) -> Option<Duration> {
-    let at =
-        text.find(|letter: char| !letter.is_ascii_digit() && letter != '.').unwrap_or(text.len());
-    let (number, unit) = text.split_at(at);
-    let scale = match unit {
-        "ms" | "" => 0.001,
-        "s" => 1.0,
-        "min" => 60.0,
-        _ => return None,
-    };
-    let seconds = number.parse::<f64>().ok()? * scale;
-    Duration::try_from_secs_f64(seconds).ok()
+/// Parses a percentage.
+fn probability(text: &str) -> Result<f64, &'static str> {
+    let percent = text.trim_end_matches('%').parse().ok();
+    let valid = percent.filter(|percent: &f64| (0.0..=100.0).contains(percent));
+    valid.map(|percent| percent / 100.0).ok_or("write a chance such as 30%")
+}
+
+fn ether_type(text: &str) -> Result<Option<EtherType>, String> {
+    if text == "none" { Ok(None) } else { text.parse().map(Some) }
 }
 
 #[cfg(test)]
@@ -486,103 +337,76 @@ mod tests {
     }
 
     #[test]
-    fn commands_read() {
-        let own = str::to_owned;
-        let node = |name| Some(own(name));
-        let both = Parting::between("node1", "node3");
-        let one_way = Parting::one_way("node1", "node3");
-        let delay = Fault::Delay(Duration::from_millis(50), Duration::from_millis(20));
-        let filter = Fault::Filter(vec![EtherType::KODO, EtherType(0x1234)]);
-        let from = || Direction::From(own("node1"));
-        let fault = |cable, fault, direction| Command::Fault(own(cable), fault, direction);
-        for (line, command) in [
-            ("power off node1 # now", Command::Power(Switch::Off, node("node1"))),
-            ("power on all", Command::Power(Switch::On, None)),
-            ("pause node2", Command::Power(Switch::Pause, node("node2"))),
-            ("heat node1 97", Command::Heat(own("node1"), 97)),
-            ("cut crossover", Command::Cut(own("crossover"), None)),
-            ("cut lan 750ms", Command::Cut(own("lan"), Some(Duration::from_millis(750)))),
-            ("heal all", Command::Heal(None)),
-            ("part node1 node3", Command::Part(both.clone())),
-            ("heal node1 node3", Command::Join(both)),
-            ("part node1 to node3", Command::Part(one_way.clone())),
-            ("heal node1 -> node3", Command::Join(one_way.clone())),
-            ("part node1 -> node3 on lan", Command::Part(one_way.on("lan"))),
-            ("loss lan-node1 30% from node1", fault("lan-node1", Fault::Loss(0.3), from())),
-            ("delay crossover 50ms 20ms", fault("crossover", delay, Direction::Both)),
-            ("oneway crossover node1", fault("crossover", Fault::Drop, from())),
-            (
-                "filter lan-node1 kodo 0x1234 to node1",
-                fault("lan-node1", filter, Direction::To(own("node1"))),
-            ),
-            ("filter lan-node1 none", fault("lan-node1", Fault::Filter(vec![]), Direction::Both)),
-            ("note a  \"b  c\"", Command::Note(own("a b  c"))),
-            ("idle 1.5s", Command::Idle(Duration::from_millis(1500))),
-        ] {
-            assert_eq!(parsed(line), command, "{line}");
+    fn options_are_read_without_dashes() {
+        let Command::Loss(loss) = parsed("loss lan-node1 30% from node1 # now") else { panic!() };
+        assert_eq!((loss.chance, loss.cable.direction()), (0.3, Direction::From("node1".into())));
+        let Command::Delay { cable, time, jitter } = parsed("delay crossover 50ms to node2") else {
+            panic!()
+        };
+        assert_eq!(
+            (time.as_millis(), jitter, cable.direction()),
+            (50, None, Direction::To("node2".into()))
+        );
+        let Command::Filter { types, .. } = parsed("filter lan-node1 kodo 0x1234 none to node1")
+        else {
+            panic!()
+        };
+        assert_eq!(types, [Some(EtherType::KODO), Some(EtherType(0x1234)), None]);
+        for (line, seconds) in
+            [("wait client = node2 within 5s", 5), ("wait log node1 \"a b\"", 60)]
+        {
+            assert!(
+                matches!(parsed(line), Command::Wait { within, .. } if within.as_secs() == seconds)
+            );
         }
-        assert_eq!(Command::parse("   # nothing").unwrap(), None);
-        let waits = parsed("wait client = node2 and vip = node2 within 5s");
-        assert!(matches!(waits, Command::Wait(_, time) if time.as_secs() == 5));
-        let waits = parsed("wait log node1 \"taking over\"");
-        assert!(matches!(waits, Command::Wait(_, WAIT)));
     }
 
     #[test]
-    fn orders_are_those_of_the_api() {
-        for (line, to, told, path, json) in [
-            (
-                "move www node2",
-                None,
-                "move www node2",
-                "move",
-                json!({"group": "www", "node": "node2"}),
-            ),
-            (
-                "move www node2 once",
-                None,
-                "move www node2 once",
-                "move",
-                json!({"group": "www", "node": "node2", "once": true}),
-            ),
-            ("maintenance off", None, "maintenance off", "maintenance", json!({"on": false})),
-            ("unmanage www", None, "unmanage www", "manage", json!({"group": "www", "on": false})),
-            (
-                "online node1",
-                None,
-                "online node1",
-                "standby",
-                json!({"node": "node1", "on": false}),
-            ),
-            ("takeover node2", Some("node2"), "takeover", "takeover-anyway", json!({})),
-            ("halt node1 reboot", Some("node1"), "halt reboot", "halt", json!({"kind": "reboot"})),
+    fn partition_has_one_direction_or_both() {
+        let one_way = Some(Parting::one_way("node1", "node3"));
+        for (line, partition, switch) in [
+            ("part node1 node3", Some(Parting::between("node1", "node3")), None),
+            ("part node1 to node3", one_way.clone(), None),
+            ("part node1 -> node3 on lan", one_way, Some("lan")),
         ] {
-            let command = Command::Ask {
-                node: to.map(str::to_owned),
-                what: told.to_owned(),
-                order: path,
-                body: json,
-            };
-            assert_eq!(parsed(line), command, "{line}");
+            let Command::Part { hosts, on } = parsed(line) else { panic!() };
+            assert_eq!((hosts.partition(), on.as_deref()), (partition, switch), "{line}");
         }
+        assert!(matches!(parsed("heal all"), Command::Heal(hosts) if hosts.partition().is_none()));
+    }
+
+    #[test]
+    fn operands_are_not_taken_for_options() {
+        assert_eq!(
+            parsed("power on all"),
+            Command::Power { switch: Switch::On, node: "all".into() }
+        );
+        let text = ["-h", "b  c", "to", "d"].map(str::to_owned).into();
+        assert_eq!(parsed("note -h  \"b  c\" to d"), Command::Note { text });
+        assert_eq!(
+            parsed("disk new S1 64"),
+            Command::Disk(Disk::New { serial: "S1".into(), mb: 64 })
+        );
+        assert_eq!(Command::parse("   # nothing").unwrap(), None);
     }
 
     #[test]
     fn mistakes_are_explained() {
         for (line, why) in [
-            ("power sideways node1", "`power` needs on, off, reset or button, not `sideways`"),
-            ("cut", "`cut` needs a cable"),
-            ("heat node1 much", "`heat` needs degrees Celsius, not `much`"),
-            ("move www node2 twice", "`move` needs once, or nothing, not `twice`"),
-            ("maintenance", "`maintenance` needs on or off"),
-            ("loss crossover lots", "`loss` needs a chance like 30%, not `lots`"),
-            ("part node1", "`part` needs a second station, or `->` and one"),
-            ("part node1 node2 node3", "`part` needs on SWITCH, or nothing, not `node3`"),
-            ("status now", "`status` does not know what to do with `now`"),
-            ("stauts", "Did you mean `status`?"),
+            ("power sideways node1", "on, off, reset, button"),
+            ("cut", "cut CABLE [TIME]"),
+            ("heat node1 much", "'much'"),
+            ("move www node2 twice", "move GROUP NODE [once]"),
+            ("maintenance", "maintenance on|off"),
+            ("loss crossover lots", "a chance such as 30%"),
+            ("part node1", "part A [B] [to B] [on SWITCH]"),
+            ("part node1 node2 node3", "'node3'"),
+            ("status now", "'now'"),
+            ("stauts", "'status'"),
             ("note \"a", "not closed"),
             ("filter lan-node1 ip4 kodo", "EtherType"),
             ("wait client = node1 within soon", "20s"),
+            ("wait client", "client"),
         ] {
             let message = Command::parse(line).unwrap_err().to_string();
             assert!(message.contains(why), "{line}: {message}");
@@ -591,10 +415,10 @@ mod tests {
 
     #[test]
     fn times_read() {
-        assert_eq!(duration("250"), Some(Duration::from_millis(250)));
-        assert_eq!(duration("2min"), Some(Duration::from_secs(120)));
+        assert_eq!(parse_duration("250"), Some(Duration::from_millis(250)));
+        assert_eq!(parse_duration("2min"), Some(Duration::from_secs(120)));
         for bad in ["", "s", "1h", "-1s", "1.2.3s"] {
-            assert_eq!(duration(bad), None, "{bad}");
+            assert_eq!(parse_duration(bad), None, "{bad}");
         }
     }
 }

@@ -99,7 +99,7 @@ pub(crate) enum Message {
     },
     Quit,
     /// A message from the QEMU of this generation.
-    Said(u64, Value),
+    Output(u64, Value),
     /// The QEMU of this generation closed its control channel.
     Gone(u64),
 }

@@ -33,3 +33,18 @@ impl Clock {
 pub(crate) fn seconds(at: Duration) -> String {
     format!("{}.{:03}", at.as_secs(), at.subsec_millis())
 }
+
+/// Parses `250ms`, `2s`, `1.5s`, `3min`; a number without a unit is in milliseconds.
+pub(crate) fn parse_duration(text: &str) -> Option<Duration> {
+    let at =
+        text.find(|letter: char| !letter.is_ascii_digit() && letter != '.').unwrap_or(text.len());
+    let (number, unit) = text.split_at(at);
+    let scale = match unit {
+        "ms" | "" => 0.001,
+        "s" => 1.0,
+        "min" => 60.0,
+        _ => return None,
+    };
+    let seconds = number.parse::<f64>().ok()? * scale;
+    Duration::try_from_secs_f64(seconds).ok()
+}

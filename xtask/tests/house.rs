@@ -209,9 +209,21 @@ fn pid_1_links_no_parser_no_tls_and_no_async_runtime() {
 
 #[test]
 fn users_of_the_settings_do_not_link_the_parser() {
-    for package in ["kodo-notify", "kodo-probe", "kodo-fence", "kodo-sealed"] {
+    for package in ["kodo-notify", "kodo-probe", "kodo-fence", "kodo-generators"] {
         let all = linked(package);
         assert!(all.contains("kodo-settings") && !all.contains("toml"), "{package}");
+    }
+}
+
+/// The helpers share the worker program with the parser, so the linker cannot enforce this.
+#[test]
+fn privileged_helpers_do_not_use_the_parser() {
+    let helpers = files("init/programs/worker/src/helpers", ".rs");
+    assert!(helpers.len() > 100);
+    for file in helpers.iter().filter(|file| !file.to_string_lossy().contains("/tests")) {
+        let text = std::fs::read_to_string(root().join(file)).expect("source");
+        let shipped = text.split("#[cfg(test)]").next().expect("a first part");
+        assert!(!shipped.contains("kodo_config"), "{} uses the parser", file.display());
     }
 }
 

@@ -5,10 +5,11 @@ use std::fmt::Write as _;
 use std::path::Path;
 
 use kodo_api::{self as api, Status};
+use kodo_config::Cluster;
 use kodo_config::cluster::Service;
 use kodo_config::files::{File, Id, LARGEST, Listing};
 use kodo_config::words::and;
-use kodo_config::{Cluster, haproxy};
+use kodo_generators::haproxy;
 use kodo_image::served;
 
 use crate::cluster::nodes::{Node, Nodes};

@@ -1,8 +1,7 @@
 //! Tests each node's generated files for nftables and BIRD.
 
-use kodo_config::bgp::bird;
-use kodo_config::filter::script;
 use kodo_config::start::Launch;
+use kodo_generators::{bird, nftables};
 use kodo_settings::filter::Ruleset;
 
 use super::sandbox::Command;
@@ -68,8 +67,8 @@ pub(super) fn check_ruleset(plan: &Plan, root: &Tree, node: &str, ruleset: &Rule
     let rules = &ruleset.rules;
     let at_boot: Vec<_> = rules.iter().filter(|rule| !rule.is_public).cloned().collect();
     let trial_time = std::time::Duration::from_secs(1);
-    let trial = ruleset.admin_port.map(|port| script::trial(rules, port, trial_time));
-    for text in [script::script(rules), script::script(&at_boot)].into_iter().chain(trial) {
+    let trial = ruleset.admin_port.map(|port| nftables::trial(rules, port, trial_time));
+    for text in [nftables::script(rules), nftables::script(&at_boot)].into_iter().chain(trial) {
         let Some(output) = run_on_file(root, node, ["/usr/sbin/nft", "-c", "-f"], &text)? else {
             continue;
         };

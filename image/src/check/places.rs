@@ -3,7 +3,7 @@
 use std::sync::LazyLock;
 
 use kodo_config::cluster::Service;
-use kodo_config::haproxy;
+use kodo_generators::haproxy;
 use regex_lite::Regex;
 
 use crate::archive::Tree;

@@ -9,15 +9,16 @@ use std::sync::atomic::{AtomicBool, AtomicU8, AtomicU32, Ordering};
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
+use serde_json::{Value as Json, json};
 
 use super::expr::Expr;
-use super::{Command, DiskAction, Fault, Switch, help};
+use super::{Cable, Command, Disk, Random, Switch, expression, help};
 use crate::board::Board;
 use crate::boot::Cidr;
 use crate::error::{Error, Result};
 use crate::host::census::FEW;
 use crate::lab::{ASK_AGAIN, Lab, Mark};
-use crate::network::fabric::{CableState, Part};
+use crate::network::fabric::{CableState, Direction, Part};
 use crate::network::flow::Faults;
 use crate::time::seconds;
 
@@ -25,7 +26,7 @@ use crate::time::seconds;
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Outcome {
     /// Output, possibly empty.
-    Said(String),
+    Output(String),
     /// Start to show new lines of this node's console, or stop with `None`.
     Watch(Option<String>),
     Quit,
@@ -96,133 +97,217 @@ impl Session {
     pub(crate) fn run(&self, line: &str) -> Result<Outcome> {
         match Command::parse(line)? {
             Some(command) => self.execute(&command),
-            None => Ok(Outcome::Said(String::new())),
+            None => Ok(Outcome::Output(String::new())),
         }
     }
 
     /// Executes a command. Fails if it is impossible, or if an expectation does not hold.
     pub(crate) fn execute(&self, command: &Command) -> Result<Outcome> {
         let lab = &self.lab;
-        let mut said = String::new();
+        let mut output = String::new();
         match command {
-            Command::Help(about) => said = help::text(about.as_deref()),
-            Command::Status => said = self.board().snapshot(lab).to_string(),
+            Command::Help { command } => output = help::text(command.as_deref()),
+            Command::Status => output = self.board().snapshot(lab).to_string(),
             Command::Nodes => {
                 let apis = lab.boot().nodes.keys().filter_map(|node| lab.admin(node).ok());
-                said =
+                output =
                     apis.map(|api| api.address().to_string()).collect::<Vec<_>>().join(",") + "\n";
             }
             Command::Cables => {
-                said = lab.wire().cables().iter().map(cable_text).collect();
+                output = lab.wire().cables().iter().map(cable_text).collect();
                 for part in Part::words(&lab.wire().parts()) {
-                    let _ = writeln!(said, "parted: {part}");
+                    let _ = writeln!(output, "parted: {part}");
                 }
             }
-            Command::Power(Switch::On, None) => lab.power_on_all()?,
-            Command::Power(switch, None) => {
-                lab.nodes().try_for_each(|node| self.switch(*switch, node))?;
+            Command::Power { switch: Switch::On, node } if node == "all" => lab.power_on_all()?,
+            Command::Power { switch: Switch::On, node } => lab.power_on(node)?,
+            Command::Power { switch: Switch::Off, node } => self.on_each(node, Lab::power_off)?,
+            Command::Power { switch: Switch::Button, node } => {
+                self.on_each(node, Lab::press_power_button)?
             }
-            Command::Power(switch, Some(node)) => self.switch(*switch, node)?,
-            Command::Heat(node, celsius) => lab.heat(node, *celsius)?,
-            Command::Disk(serial, action) => match action {
-                DiskAction::New(megabytes) => lab.new_disk(serial, *megabytes)?,
-                DiskAction::Fill => lab.fill_disk(serial)?,
-                DiskAction::Plug(node) => lab.plug_disk(node, serial)?,
-                DiskAction::Pull(node) => lab.pull_disk(node, serial)?,
+            Command::Power { switch: Switch::Reset, node } | Command::Reset { node } => {
+                self.on_each(node, Lab::reset)?
+            }
+            Command::Nmi { node } => {
+                self.on_each(node, |lab, node| lab.send_to_qemu(node, "nmi", "inject-nmi"))?
+            }
+            Command::Pause { node } => self.on_each(node, Lab::pause)?,
+            Command::Resume { node } => self.on_each(node, Lab::resume)?,
+            Command::Stall { node } => self.on_each(node, Lab::stall)?,
+            Command::Unstall { node } => self.on_each(node, Lab::unstall)?,
+            Command::Faildisk { node } => self.on_each(node, Lab::disk_fails)?,
+            Command::Hangdisk { node } => self.on_each(node, Lab::disk_hangs)?,
+            Command::Unhangdisk { node } => self.on_each(node, Lab::disk_recovers)?,
+            Command::Heat { node, degrees } => lab.heat(node, *degrees)?,
+            Command::Disk(Disk::New { serial, mb }) => lab.new_disk(serial, *mb)?,
+            Command::Disk(Disk::Fill { serial }) => lab.fill_disk(serial)?,
+            Command::Disk(Disk::Plug { serial, node }) => lab.plug_disk(node, serial)?,
+            Command::Disk(Disk::Pull { serial, node }) => lab.pull_disk(node, serial)?,
+            Command::Cut { cable, time: None } => lab.cut(cable)?,
+            Command::Cut { cable, time: Some(delay) } => lab.cut_late(cable, *delay)?,
+            Command::Heal(hosts) => match hosts.partition() {
+                Some(partition) => lab.join(&partition)?,
+                None if hosts.a == "all" => lab.heal_all(),
+                None => lab.heal(&hosts.a)?,
             },
-            Command::Cut(cable, None) => lab.cut(cable)?,
-            Command::Cut(cable, Some(delay)) => lab.cut_late(cable, *delay)?,
-            Command::Heal(Some(cable)) => lab.heal(cable)?,
-            Command::Heal(None) => lab.heal_all(),
-            Command::Part(parting) => lab.part(parting)?,
-            Command::Join(parting) => lab.join(parting)?,
-            Command::Fault(cable, fault, direction) => {
-                lab.fault(cable, direction, |faults| apply(fault, faults))?;
+            Command::Part { hosts, on } => match (hosts.partition(), on) {
+                (Some(partition), Some(switch)) => lab.part(&partition.on(switch))?,
+                (Some(partition), None) => lab.part(&partition)?,
+                (None, _) => unreachable!("the parser requires two hosts"),
+            },
+            Command::Oneway { cable, end } => {
+                lab.fault(cable, &Direction::From(end.clone()), |faults| faults.drop = true)?
             }
-            Command::Ask { node, what, order, body } => {
-                // The order concerns the whole cluster, so any node can take it.
-                let node = node.as_deref().map_or_else(|| self.anybody(), Ok)?;
-                let admin = lab.admin(node)?;
-                lab.note(format!("{what} (asked {node})"));
-                said = match admin.post(order, body)?["nodes"].as_u64() {
-                    Some(nodes) => format!("{node} agreed; nodes that know: {nodes}\n"),
-                    None => format!("{node} agreed\n"),
-                };
+            Command::Drop(cable) => self.fault(cable, |faults| faults.drop = true)?,
+            Command::Loss(Random { cable, chance }) => {
+                self.fault(cable, |faults| faults.loss = *chance)?
             }
-            Command::Console(node, count) => {
+            Command::Dup(Random { cable, chance }) => {
+                self.fault(cable, |faults| faults.duplicate = *chance)?
+            }
+            Command::Corrupt(Random { cable, chance }) => {
+                self.fault(cable, |faults| faults.corrupt = *chance)?
+            }
+            Command::Delay { cable, time, jitter } => self.fault(cable, |faults| {
+                faults.delay = *time;
+                faults.jitter = jitter.unwrap_or_default();
+            })?,
+            Command::Reorder { fault, hold } => self.fault(&fault.cable, |faults| {
+                faults.reorder = fault.chance;
+                faults.hold = hold.unwrap_or(faults.hold);
+            })?,
+            Command::Filter { cable, types } => self.fault(cable, |faults| {
+                faults.filter = types.iter().flatten().copied().collect();
+            })?,
+            Command::Noise { cable, rate } => self.fault(cable, |faults| faults.noise = *rate)?,
+            Command::Move { group, node, once } => {
+                let mut body = json!({"group": group, "node": node});
+                if once.is_some() {
+                    body["once"] = true.into();
+                }
+                output =
+                    self.post(self.any_node()?, &format!("move {group} {node}"), "move", &body)?;
+            }
+            Command::Maintenance { state } => {
+                let body = json!({"on": state == "on"});
+                output = self.post(
+                    self.any_node()?,
+                    &format!("maintenance {state}"),
+                    "maintenance",
+                    &body,
+                )?;
+            }
+            Command::Manage { group } | Command::Unmanage { group } => {
+                let on = matches!(command, Command::Manage { .. });
+                let note = format!("{} {group}", if on { "manage" } else { "unmanage" });
+                output = self.post(
+                    self.any_node()?,
+                    &note,
+                    "manage",
+                    &json!({"group": group, "on": on}),
+                )?;
+            }
+            Command::Standby { node } | Command::Online { node } => {
+                let on = matches!(command, Command::Standby { .. });
+                let note = format!("{} {node}", if on { "standby" } else { "online" });
+                output = self.post(
+                    self.any_node()?,
+                    &note,
+                    "standby",
+                    &json!({"node": node, "on": on}),
+                )?;
+            }
+            Command::Takeover { node } => {
+                output = self.post(node, "takeover", "takeover-anyway", &json!({}))?
+            }
+            Command::Drill { node, kind } => {
+                output =
+                    self.post(node, &format!("drill {kind}"), "drill", &json!({"kind": kind}))?
+            }
+            Command::Halt { node, kind } => {
+                output = self.post(node, &format!("halt {kind}"), "halt", &json!({"kind": kind}))?
+            }
+            Command::Console { node, lines: count } => {
                 lab.machine(node)?;
                 let lines = lab.console(node, Mark::default());
                 for (at, line) in &lines[lines.len().saturating_sub(*count)..] {
-                    let _ = writeln!(said, "{:>10}  {line}", seconds(*at));
+                    let _ = writeln!(output, "{:>10}  {line}", seconds(*at));
                 }
             }
-            Command::Type(node, text) => lab.type_in(node, format!("{text}\r").as_bytes())?,
-            Command::Timeline(count) => {
-                let count = count.unwrap_or(usize::MAX);
-                said = lab.timeline().last(count).to_string();
+            Command::Type { node, text } => {
+                lab.type_in(node, (text.join(" ") + "\r").as_bytes())?
             }
-            Command::Judge => said = self.judgement(),
+            Command::Timeline { lines: count } => {
+                let count = count.unwrap_or(usize::MAX);
+                output = lab.timeline().last(count).to_string();
+            }
+            Command::Judge => output = self.judgement(),
             Command::Mark => *self.since.lock() = lab.mark(),
-            Command::Wait(expr, within) => said = self.wait(expr, *within)?,
-            Command::Expect(expr) => {
+            Command::Wait { expr, within } => output = self.wait(&expression(expr)?, *within)?,
+            Command::Expect { expr } => {
+                let expr = expression(expr)?;
                 if let Err(why) = expr.holds(lab, self.since())? {
                     return Err(Error::Command(format!("expected {expr}, but {why}")));
                 }
             }
-            Command::Idle(time) => {
+            Command::Idle { time } => {
                 // The timeout is the purpose of this command, not an error.
-                let patience = self.patience();
-                let _ = lab.wait_for("the time to pass", *time, |_| patience().err());
+                let cancellation = self.cancellation();
+                let _ = lab.wait_for("the time to pass", *time, |_| cancellation().err());
             }
-            Command::Stranger(name, address) => {
+            Command::Stranger { name, address } => {
                 let number = self.strangers.fetch_add(1, Ordering::Relaxed);
                 let address =
                     Cidr { addr: *address, prefix: if address.is_ipv4() { 24 } else { 64 } };
                 lab.add_host(name, Lab::stranger_mac(number), &[address])?;
             }
-            Command::Ftp(mode) => said = lab.ftp(*mode)?,
-            Command::Note(text) => lab.note(text),
+            Command::Ftp { mode } => output = lab.ftp(*mode)?,
+            Command::Note { text } => lab.note(text.join(" ")),
             Command::Save => {
                 lab.save()?;
-                said = format!("saved to {}\n", lab.dir().display());
+                output = format!("saved to {}\n", lab.dir().display());
             }
-            Command::Watch(node) => {
-                if let Some(node) = node {
-                    lab.machine(node)?;
-                }
-                return Ok(Outcome::Watch(node.clone()));
+            Command::Watch { node } if node == "off" => return Ok(Outcome::Watch(None)),
+            Command::Watch { node } => {
+                lab.machine(node)?;
+                return Ok(Outcome::Watch(Some(node.clone())));
             }
             Command::Quit => return Ok(Outcome::Quit),
         }
-        Ok(Outcome::Said(said))
+        Ok(Outcome::Output(output))
     }
 
     fn since(&self) -> Mark {
         *self.since.lock()
     }
 
-    fn switch(&self, switch: Switch, node: &str) -> Result<()> {
-        let lab = &self.lab;
-        match switch {
-            Switch::On => lab.power_on(node),
-            Switch::Off => lab.power_off(node),
-            Switch::Reset => lab.reset(node),
-            Switch::Button => lab.press_power_button(node),
-            Switch::Nmi => lab.send_to_qemu(node, "nmi", "inject-nmi"),
-            Switch::Pause => lab.pause(node),
-            Switch::Resume => lab.resume(node),
-            Switch::Stall => lab.stall(node),
-            Switch::Unstall => lab.unstall(node),
-            Switch::FailDisk => lab.disk_fails(node),
-            Switch::HangDisk => lab.disk_hangs(node),
-            Switch::UnhangDisk => lab.disk_recovers(node),
+    /// Acts on one machine, or on `all`.
+    fn on_each(&self, node: &str, act: impl Fn(&Lab, &str) -> Result<()>) -> Result<()> {
+        if node == "all" {
+            self.lab.nodes().try_for_each(|node| act(&self.lab, node))
+        } else {
+            act(&self.lab, node)
         }
+    }
+
+    fn fault(&self, cable: &Cable, change: impl Fn(&mut Faults)) -> Result<()> {
+        self.lab.fault(&cable.name, &cable.direction(), change)
+    }
+
+    /// Sends an operator's command to a route of a node's API. `note` is its text in the timeline.
+    fn post(&self, node: &str, note: &str, route: &str, body: &Json) -> Result<String> {
+        let admin = self.lab.admin(node)?;
+        self.lab.note(format!("{note} (asked {node})"));
+        Ok(match admin.post(route, body)?["nodes"].as_u64() {
+            Some(nodes) => format!("{node} agreed; nodes that know: {nodes}\n"),
+            None => format!("{node} agreed\n"),
+        })
     }
 
     fn wait(&self, expr: &Expr, within: Duration) -> Result<String> {
         let since = self.since();
         let begun = self.lab.now();
-        let patience = self.patience();
+        let cancellation = self.cancellation();
         let mut why = String::new();
         let mut looked: Option<Instant> = None;
         let found = self.lab.wait_for(&expr.to_string(), within, |lab| {
@@ -237,7 +322,7 @@ impl Session {
                 Ok(Ok(())) => Some(Ok(())),
                 Ok(Err(not)) => {
                     why = not;
-                    patience().err().map(Err)
+                    cancellation().err().map(Err)
                 }
                 Err(error) => Some(Err(error)),
             }
@@ -248,7 +333,7 @@ impl Session {
     }
 
     /// Returns a check that fails once the command that waits must give up.
-    fn patience(&self) -> impl Fn() -> Result<()> {
+    fn cancellation(&self) -> impl Fn() -> Result<()> {
         let before = self.cancels.load(Ordering::Relaxed);
         move || {
             let why = match self.cancels.load(Ordering::Relaxed) {
@@ -261,7 +346,7 @@ impl Session {
     }
 
     /// The first node that answers.
-    fn anybody(&self) -> Result<&str> {
+    fn any_node(&self) -> Result<&str> {
         let mut why = Error::Command("no machine is on".to_owned());
         for node in self.lab.nodes() {
             if self.lab.machine(node)?.pid.is_some() {
@@ -315,25 +400,6 @@ impl Session {
             let _ = writeln!(text, "{stray}");
         }
         text
-    }
-}
-
-fn apply(fault: &Fault, faults: &mut Faults) {
-    match fault {
-        Fault::Drop => faults.drop = true,
-        Fault::Delay(delay, jitter) => {
-            faults.delay = *delay;
-            faults.jitter = *jitter;
-        }
-        Fault::Loss(chance) => faults.loss = *chance,
-        Fault::Duplicate(chance) => faults.duplicate = *chance,
-        Fault::Reorder(chance, hold) => {
-            faults.reorder = *chance;
-            faults.hold = hold.unwrap_or(faults.hold);
-        }
-        Fault::Corrupt(chance) => faults.corrupt = *chance,
-        Fault::Filter(kinds) => faults.filter = kinds.iter().copied().collect(),
-        Fault::Noise(rate) => faults.noise = *rate,
     }
 }
 

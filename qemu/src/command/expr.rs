@@ -9,9 +9,9 @@ use std::time::Duration;
 
 use serde_json::Value as Json;
 
-use super::duration;
 use crate::error::{Error, Result};
 use crate::lab::{Lab, Mark};
+use crate::time::parse_duration;
 
 /// A node that does not answer within this time is silent. Short, because expressions are evaluated
 /// often.
@@ -146,7 +146,7 @@ fn term(words: &[String]) -> Result<Term> {
         let why = format!("`{joined}`: a comparison has one word on each side");
         return Err(Error::Command(why));
     }
-    let value = match (value.parse::<f64>(), duration(value)) {
+    let value = match (value.parse::<f64>(), parse_duration(value)) {
         (Ok(number), _) => Value::Number(number),
         (Err(_), Some(time)) => Value::Time(time.as_secs_f64()),
         (Err(_), None) => Value::Word(value.to_owned()),

@@ -1,91 +1,8 @@
 //! Help texts of the lab's commands.
 
-use strsim::levenshtein;
+use clap::CommandFactory as _;
 
-/// Each command: its syntax and its effect.
-pub(crate) const COMMANDS: &[(&str, &str)] = &[
-    ("status", "nodes, paths, VIP, client and faults at a glance"),
-    ("cables", "cables with their faults and counters"),
-    ("nodes", "the addresses of the nodes' APIs on this host, for KODO_NODE"),
-    ("power on|off|reset|button NODE|all", "a machine's power; `button` asks it to shut down"),
-    ("reset NODE", "press the reset button"),
-    ("nmi NODE", "send a non-maskable interrupt"),
-    ("pause NODE", "stop a machine with its clocks, as hypervisors do; `resume NODE` resumes it"),
-    ("resume NODE", "resume a paused machine"),
-    ("stall NODE", "stop a machine while time goes on for it; `unstall NODE` resumes it"),
-    ("unstall NODE", "resume a stalled machine"),
-    ("faildisk NODE", "a machine's disk answers with errors, until `power off NODE`"),
-    ("hangdisk NODE", "a machine's disk stops answering; `unhangdisk NODE` resumes it"),
-    ("unhangdisk NODE", "let a hanging disk answer again"),
-    (
-        "disk new SERIAL MB|fill SERIAL|plug SERIAL NODE|pull SERIAL NODE",
-        "make a blank disk, give it another system's data, plug it in or pull it out",
-    ),
-    (
-        "heat NODE DEGREES",
-        "a machine's temperature in C: hot at 95, and at 100 its kernel may power it off",
-    ),
-    ("cut CABLE [TIME]", "pull a cable: the carrier falls at both ends, at once or after TIME"),
-    ("drop CABLE [from|to END]", "nothing passes, but the carrier stays"),
-    ("oneway CABLE END", "nothing that END sends passes"),
-    (
-        "loss CABLE CHANCE [from|to END]",
-        "lose frames (on a serial link: bytes): `loss crossover 30%`",
-    ),
-    ("delay CABLE TIME [JITTER] [from|to END]", "frames come late: `delay crossover 50ms 20ms`"),
-    ("dup CABLE CHANCE [from|to END]", "frames come twice"),
-    ("reorder CABLE CHANCE [HOLD] [from|to END]", "frames are held back and overtaken"),
-    ("corrupt CABLE CHANCE [from|to END]", "bits flip"),
-    (
-        "filter CABLE TYPE…|none [from|to END]",
-        "EtherTypes that do not pass: `filter lan-node1 kodo`",
-    ),
-    ("noise CABLE RATE [from|to END]", "random bytes a second on a serial link"),
-    (
-        "part A [->] B [on SWITCH]",
-        "network partition between two hosts; with -> (or `to`) only frames from A to B are lost",
-    ),
-    ("heal CABLE|A [->] B|all", "put a cable back and end its faults; end a partition"),
-    (
-        "stranger NAME ADDRESS",
-        "put a host that answers for ADDRESS on the LAN; its cable is lan-NAME",
-    ),
-    (
-        "ftp [active|passive]",
-        "download a file through the first FTP balancer, and show the dialogue",
-    ),
-    (
-        "move GROUP NODE [once]",
-        "ask the cluster to move a group, and to prefer NODE from then on; with `once` not that",
-    ),
-    ("maintenance on|off", "turn maintenance mode on or off"),
-    ("unmanage GROUP", "ask the cluster to leave a group alone; `manage GROUP` ends it"),
-    ("manage GROUP", "ask the cluster to act on a group again"),
-    ("standby NODE", "ask the cluster to keep a node free; `online NODE` ends it"),
-    ("online NODE", "ask the cluster to use a node again"),
-    ("takeover NODE", "tell a node that its silent peers are dead"),
-    (
-        "drill NODE KIND",
-        "break a node from inside: service-kill, kernel-panic, pid1-stuck, pid1-dies",
-    ),
-    ("halt NODE power-off|reboot", "shut a node down gracefully"),
-    ("watch NODE|off", "show a machine's console as it prints"),
-    ("console NODE [LINES]", "the end of a machine's console"),
-    ("type NODE TEXT", "type a line on a machine's console"),
-    ("timeline [LINES]", "what happened, with milliseconds"),
-    ("judge", "outages, and times with two owners of a VIP, since the mark"),
-    ("mark", "count outages, overlaps and lines from here"),
-    (
-        "wait EXPR [within TIME]",
-        "wait until EXPR holds, 60s unless said otherwise; `help expr` explains it",
-    ),
-    ("expect EXPR", "fail unless EXPR holds now"),
-    ("idle TIME", "let time pass"),
-    ("note TEXT", "put a remark into the timeline"),
-    ("save", "write timeline and captures to the lab's directory"),
-    ("help [COMMAND|expr]", "this list, or more about one"),
-    ("quit", "power everything off and exit"),
-];
+use super::Command;
 
 const EXPR: &str = "\
 An EXPR is one or several comparisons joined by `and`; = != < <= > >= compare.
@@ -117,52 +34,44 @@ An EXPR is one or several comparisons joined by `and`; = != < <= > >= compare.
 /// The list of commands, or the details of one.
 #[must_use]
 pub fn text(about: Option<&str>) -> String {
-    let row = |(form, what): &(&str, &str)| format!("  {form:<44} {what}\n");
-    let Some(verb) = about else {
-        return COMMANDS.iter().map(row).collect();
-    };
-    let rows = COMMANDS.iter().filter(|(form, _)| word(form) == verb);
-    let rows: String = rows.map(row).collect();
-    match verb {
-        "expr" => EXPR.to_owned(),
-        "wait" | "expect" => rows + EXPR,
-        _ if rows.is_empty() => format!("there is no command `{verb}`\n"),
-        _ => rows,
+    match about {
+        None => Command::command().get_subcommands().map(|command| rows("", command)).collect(),
+        Some("expr") => EXPR.to_owned(),
+        Some(verb @ ("wait" | "expect")) => usage(verb) + EXPR,
+        Some(verb) => usage(verb),
     }
+}
+
+/// The syntax and the effect of a command.
+pub(super) fn usage(verb: &str) -> String {
+    match Command::command().find_subcommand(verb) {
+        Some(command) => rows("", command),
+        None => format!("There is no command `{verb}`. `help` lists the commands.\n"),
+    }
+}
+
+fn rows(parent: &str, command: &clap::Command) -> String {
+    let mut syntax = format!("{parent}{} ", command.get_name());
+    if command.has_subcommands() {
+        return command.get_subcommands().map(|inner| rows(&syntax, inner)).collect();
+    }
+    let options = command.get_arguments().filter(|argument| !argument.is_positional());
+    for argument in command.get_positionals().chain(options) {
+        let choices = argument.get_possible_values();
+        let choices: Vec<&str> = choices.iter().map(|choice| choice.get_name()).collect();
+        let name = argument.get_value_names().map_or("", |names| &names[0]);
+        let value = if choices.is_empty() { name.to_owned() } else { choices.join("|") };
+        syntax += &match argument.get_long() {
+            Some(option) => format!("[{option} {value}] "),
+            None if matches!(argument.get_action(), clap::ArgAction::Append) => value + "… ",
+            None if argument.is_required_set() => value + " ",
+            None => format!("[{value}] "),
+        };
+    }
+    format!("  {syntax:<48}{}\n", command.get_about().unwrap_or_default())
 }
 
 /// The first word of every command.
-pub(crate) fn verbs() -> impl Iterator<Item = &'static str> {
-    COMMANDS.iter().map(|(form, _)| word(form))
-}
-
-/// The command that a mistyped word resembles.
-pub(crate) fn nearest(typed: &str) -> Option<&'static str> {
-    let near = verbs().min_by_key(|verb| levenshtein(typed, verb))?;
-    (levenshtein(typed, near) <= 2).then_some(near)
-}
-
-fn word(form: &'static str) -> &'static str {
-    form.split(' ').next().unwrap_or(form)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn every_command_has_its_help() {
-        for verb in verbs() {
-            assert!(text(Some(verb)).contains(verb));
-            let typed = crate::command::Command::parse(verb);
-            let unknown = matches!(&typed, Err(error) if error.to_string().contains("no command"));
-            assert!(!unknown, "{verb}");
-        }
-    }
-
-    #[test]
-    fn near_misses_are_found() {
-        assert_eq!(nearest("timline"), Some("timeline"));
-        assert_eq!(nearest("frobnicate"), None);
-    }
+pub(crate) fn verbs() -> Vec<String> {
+    Command::command().get_subcommands().map(|command| command.get_name().to_owned()).collect()
 }

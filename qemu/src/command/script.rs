@@ -55,7 +55,7 @@ impl Script {
             }
             report(&format!("{:>10}  > {line}\n", seconds(session.lab().now())));
             match session.execute(command) {
-                Ok(Outcome::Said(said)) => report(&said),
+                Ok(Outcome::Output(said)) => report(&said),
                 Ok(Outcome::Watch(_)) => {}
                 Ok(Outcome::Quit) => return Ok(()),
                 Err(error) => return Err(fail(format!("`{line}`: {error}"))),

@@ -30,7 +30,7 @@ const LOOK: Duration = Duration::from_millis(500);
 #[serde(rename_all = "kebab-case")]
 enum Reply {
     /// Output.
-    Said(String),
+    Output(String),
     /// The command succeeded.
     Done,
     /// The command failed, for this reason.
@@ -87,7 +87,7 @@ pub fn send(home: &Path, command: &str, out: &mut dyn Write) -> Result<bool> {
     writeln!(stream, "{}", command.replace('\n', " ")).context(gone)?;
     for line in BufReader::new(stream).lines() {
         match serde_json::from_str(&line.context(gone)?) {
-            Ok(Reply::Said(text)) => {
+            Ok(Reply::Output(text)) => {
                 let written = out.write_all(text.as_bytes());
                 // The reader of the output closed it, for example `head`.
                 if written.and_then(|()| out.flush()).is_err() {
@@ -142,8 +142,8 @@ fn answer(stream: &UnixStream, session: &Session) {
         return;
     }
     let last = match session.run(&line) {
-        Ok(Outcome::Said(text)) => {
-            if !say(stream, &Reply::Said(text)) {
+        Ok(Outcome::Output(text)) => {
+            if !say(stream, &Reply::Output(text)) {
                 return;
             }
             Reply::Done
@@ -180,7 +180,7 @@ fn watch(stream: &UnixStream, session: &Session, node: &str) {
         let lines = lines.filter_map(|entry| entry.event.console_line(node));
         let text = lines.map(|line| line + "\n").collect();
         // An empty message also shows whether the client is still connected.
-        if !say(stream, &Reply::Said(text)) {
+        if !say(stream, &Reply::Output(text)) {
             return;
         }
     }
@@ -193,9 +193,9 @@ mod tests {
     #[test]
     fn a_home_without_a_lab_says_so() {
         let home = tempfile::tempdir().unwrap();
-        let told = |home: &Path| send(home, "status", &mut Vec::new()).unwrap_err().to_string();
-        assert!(told(home.path()).contains("no lab is running"));
+        let reports = |home: &Path| send(home, "status", &mut Vec::new()).unwrap_err().to_string();
+        assert!(reports(home.path()).contains("no lab is running"));
         std::fs::write(home.path().join(POINTER), "/nowhere/s/control").unwrap();
-        assert!(told(home.path()).contains("start one with"));
+        assert!(reports(home.path()).contains("start one with"));
     }
 }

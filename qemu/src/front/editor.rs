@@ -1,28 +1,8 @@
-//! The line editor of the prompt: editing, history, completion.
-//!
-//! Does not touch the terminal. The caller passes keys in, and reads the text and the cursor.
+//! Adds history and completion to the prompt's line of input.
 
-/// A key that the editor knows.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Key {
-    Letter(char),
-    Enter,
-    Backspace,
-    Delete,
-    Left,
-    Right,
-    Home,
-    End,
-    Up,
-    Down,
-    /// Removes the word before the cursor.
-    KillWord,
-    /// Removes everything before the cursor, to the start of the line.
-    KillStart,
-    /// Removes everything after the cursor.
-    KillEnd,
-    Tab,
-}
+use ratatui::crossterm::event::{Event, KeyCode, KeyEvent};
+use tui_input::Input;
+use tui_input::backend::crossterm::EventHandler as _;
 
 /// The effect of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,133 +15,64 @@ pub(super) enum Edit {
     Choices(Vec<String>),
 }
 
-/// The present line and the history.
-#[derive(Clone, Debug, Default)]
+#[derive(Debug, Default)]
 pub(super) struct Editor {
-    text: Vec<char>,
-    cursor: usize,
+    pub(super) line: Input,
+    /// The lines of the history before the one on display, and those after it in reverse order.
+    older: Vec<String>,
+    newer: Vec<String>,
     history: Vec<String>,
-    /// The history entry on display, and the text typed before the history was opened.
-    shown: Option<(usize, String)>,
 }
 
 impl Editor {
-    pub(super) fn text(&self) -> String {
-        self.text.iter().collect()
-    }
-
-    /// Position in characters from the start.
-    pub(super) fn cursor(&self) -> usize {
-        self.cursor
-    }
-
     /// Handles a key. `words` returns the completions for the word at a position of the line.
-    pub(super) fn key(&mut self, key: Key, words: impl Fn(usize) -> Vec<String>) -> Edit {
-        match key {
-            Key::Letter(letter) => {
-                self.text.insert(self.cursor, letter);
-                self.cursor += 1;
-            }
-            Key::Enter => {
-                let line = self.text();
-                self.set("");
-                self.shown = None;
+    pub(super) fn key(&mut self, key: KeyEvent, words: impl Fn(usize) -> Vec<String>) -> Edit {
+        match key.code {
+            KeyCode::Enter => {
+                let line = self.line.value_and_reset();
                 if !line.trim().is_empty() && self.history.last() != Some(&line) {
                     self.history.push(line.clone());
                 }
+                self.older.clone_from(&self.history);
+                self.newer.clear();
                 return Edit::Entered(line);
             }
-            Key::Backspace if self.cursor > 0 => {
-                self.cursor -= 1;
-                self.text.remove(self.cursor);
-            }
-            Key::Delete if self.cursor < self.text.len() => {
-                self.text.remove(self.cursor);
-            }
-            Key::Left => self.cursor = self.cursor.saturating_sub(1),
-            Key::Right => self.cursor = (self.cursor + 1).min(self.text.len()),
-            Key::Home => self.cursor = 0,
-            Key::End => self.cursor = self.text.len(),
-            Key::Up => self.look_back(),
-            Key::Down => self.look_forward(),
-            Key::KillWord => {
-                let start = self.word_start(true);
-                self.text.drain(start..self.cursor);
-                self.cursor = start;
-            }
-            Key::KillStart => {
-                self.text.drain(..self.cursor);
-                self.cursor = 0;
-            }
-            Key::KillEnd => self.text.truncate(self.cursor),
-            Key::Tab => return self.complete(words),
-            Key::Backspace | Key::Delete => {}
+            KeyCode::Up => recall(&mut self.line, &mut self.older, &mut self.newer),
+            KeyCode::Down => recall(&mut self.line, &mut self.newer, &mut self.older),
+            KeyCode::Tab => return self.complete(words),
+            _ => _ = self.line.handle_event(&Event::Key(key)),
         }
         Edit::Edited
     }
 
-    fn set(&mut self, text: &str) {
-        self.text = text.chars().collect();
-        self.cursor = self.text.len();
-    }
-
-    fn look_back(&mut self) {
-        let (at, typed) = match self.shown.take() {
-            Some((at, typed)) => (at.saturating_sub(1), typed),
-            None if self.history.is_empty() => return,
-            None => (self.history.len() - 1, self.text()),
-        };
-        self.set(&self.history[at].clone());
-        self.shown = Some((at, typed));
-    }
-
-    fn look_forward(&mut self) {
-        let Some((at, typed)) = self.shown.take() else {
-            return;
-        };
-        match self.history.get(at + 1).cloned() {
-            Some(line) => {
-                self.set(&line);
-                self.shown = Some((at + 1, typed));
-            }
-            None => self.set(&typed),
-        }
-    }
-
-    /// Where the word at the cursor begins. With `blanks`, blanks before the cursor belong to it.
-    fn word_start(&self, blanks: bool) -> usize {
-        let mut at = self.cursor;
-        while blanks && at > 0 && self.text[at - 1] == ' ' {
-            at -= 1;
-        }
-        while at > 0 && self.text[at - 1] != ' ' {
-            at -= 1;
-        }
-        at
-    }
-
+    /// Completes the last word of the line, as far as all candidates agree.
     fn complete(&mut self, words: impl Fn(usize) -> Vec<String>) -> Edit {
-        let start = self.word_start(false);
-        let before: String = self.text[..start].iter().collect();
-        let part: String = self.text[start..self.cursor].iter().collect();
-        let mut fits = words(before.split_whitespace().count());
-        fits.retain(|word| word.starts_with(&part));
-        fits.sort();
-        fits.dedup();
-        let Some(first) = fits.first() else {
-            return Edit::Edited;
+        let text = self.line.value();
+        let (before, typed) = text.split_at(text.rfind(' ').map_or(0, |blank| blank + 1));
+        let mut candidates = words(before.split_whitespace().count());
+        candidates.retain(|word| word.starts_with(typed));
+        candidates.sort();
+        candidates.dedup();
+        let completed = match &candidates[..] {
+            [] => return Edit::Edited,
+            [only] => format!("{only} "),
+            [first, .., last] => {
+                let pairs = first.chars().zip(last.chars());
+                pairs.map_while(|(one, other)| (one == other).then_some(one)).collect()
+            }
         };
-        let common = fits.iter().fold(first.chars().count(), |common, word| {
-            common.min(first.chars().zip(word.chars()).take_while(|(a, b)| a == b).count())
-        });
-        let mut whole: Vec<char> = first.chars().take(common).collect();
-        if fits.len() == 1 {
-            whole.push(' ');
+        if completed == typed {
+            return Edit::Choices(candidates);
         }
-        let grew = whole.len() > part.chars().count();
-        self.text.splice(start..self.cursor, whole.iter().copied());
-        self.cursor = start + whole.len();
-        if fits.len() > 1 && !grew { Edit::Choices(fits) } else { Edit::Edited }
+        self.line = Input::new(format!("{before}{completed}"));
+        Edit::Edited
+    }
+}
+
+/// Shows the next line of `from`, and keeps the present one in `to`.
+fn recall(line: &mut Input, from: &mut Vec<String>, to: &mut Vec<String>) {
+    if let Some(text) = from.pop() {
+        to.push(std::mem::replace(line, Input::new(text)).into());
     }
 }
 
@@ -169,76 +80,46 @@ impl Editor {
 mod tests {
     use super::*;
 
-    fn words(at: usize) -> Vec<String> {
-        let list: &[&str] =
-            if at == 0 { &["power", "pause", "status"] } else { &["node1", "node2", "crossover"] };
-        list.iter().map(ToString::to_string).collect()
+    fn press(editor: &mut Editor, key: KeyCode) -> Edit {
+        let words = |at| if at == 0 { "power pause status" } else { "node1 node2 crossover" };
+        editor.key(key.into(), |at| words(at).split(' ').map(str::to_owned).collect())
     }
 
-    fn typed(editor: &mut Editor, text: &str) {
+    fn write(editor: &mut Editor, text: &str) {
         for letter in text.chars() {
-            editor.key(Key::Letter(letter), words);
+            press(editor, KeyCode::Char(letter));
         }
     }
 
     #[test]
-    fn lines_are_edited() {
-        let mut editor = Editor::default();
-        typed(&mut editor, "cut crosover");
-        for _ in 0..4 {
-            editor.key(Key::Left, words);
-        }
-        typed(&mut editor, "s");
-        assert_eq!(editor.text(), "cut crossover");
-        editor.key(Key::KillWord, words);
-        assert_eq!((editor.text().as_str(), editor.cursor()), ("cut over", 4));
-        editor.key(Key::KillEnd, words);
-        editor.key(Key::Backspace, words);
-        editor.key(Key::Home, words);
-        editor.key(Key::Delete, words);
-        assert_eq!(editor.text(), "ut");
-        editor.key(Key::End, words);
-        editor.key(Key::KillStart, words);
-        assert_eq!(editor.key(Key::Backspace, words), Edit::Edited);
-        assert_eq!(editor.key(Key::Enter, words), Edit::Entered(String::new()));
-    }
-
-    #[test]
-    fn history_comes_back_and_goes() {
+    fn history_skips_repeats_and_keeps_the_typed_line() {
         let mut editor = Editor::default();
         for line in ["one", "two", "two"] {
-            typed(&mut editor, line);
-            editor.key(Key::Enter, words);
+            write(&mut editor, line);
+            assert_eq!(press(&mut editor, KeyCode::Enter), Edit::Entered(line.into()));
         }
-        typed(&mut editor, "thr");
-        editor.key(Key::Up, words);
-        assert_eq!(editor.text(), "two");
-        editor.key(Key::Up, words);
-        editor.key(Key::Up, words);
-        assert_eq!(editor.text(), "one");
-        editor.key(Key::Down, words);
-        editor.key(Key::Down, words);
-        assert_eq!(editor.text(), "thr");
+        write(&mut editor, "thr");
+        use KeyCode::{Down, Up};
+        for (key, line) in [(Up, "two"), (Up, "one"), (Up, "one"), (Down, "two"), (Down, "thr")] {
+            press(&mut editor, key);
+            assert_eq!(editor.line.value(), line);
+        }
     }
 
     #[test]
     fn words_are_completed() {
         let mut editor = Editor::default();
-        typed(&mut editor, "p");
+        write(&mut editor, "p");
         assert_eq!(
-            editor.key(Key::Tab, words),
+            press(&mut editor, KeyCode::Tab),
             Edit::Choices(vec!["pause".into(), "power".into()])
         );
-        typed(&mut editor, "a");
-        editor.key(Key::Tab, words);
-        typed(&mut editor, "n");
-        editor.key(Key::Tab, words);
-        assert_eq!(editor.text(), "pause node");
-        assert_eq!(
-            editor.key(Key::Tab, words),
-            Edit::Choices(vec!["node1".into(), "node2".into()])
-        );
-        typed(&mut editor, "x");
-        assert_eq!(editor.key(Key::Tab, words), Edit::Edited);
+        for letter in ["a", "n"] {
+            write(&mut editor, letter);
+            press(&mut editor, KeyCode::Tab);
+        }
+        assert_eq!(editor.line.value(), "pause node");
+        write(&mut editor, "x");
+        assert_eq!(press(&mut editor, KeyCode::Tab), Edit::Edited);
     }
 }

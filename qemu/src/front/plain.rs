@@ -33,7 +33,7 @@ fn take_commands(session: &Session, stay: bool) {
     let lines = std::io::stdin().lock().lines();
     for line in lines.map_while(std::result::Result::ok) {
         match session.run(&line) {
-            Ok(Outcome::Said(text)) => say(&text),
+            Ok(Outcome::Output(text)) => say(&text),
             Ok(Outcome::Watch(node)) => session.watch(node),
             Ok(Outcome::Quit) => break,
             Err(error) => say(&format!("error: {error}\n")),

@@ -16,7 +16,7 @@ use ratatui::text::{Line, Span};
 use ratatui::widgets::{Paragraph, Row, Table, Widget, Wrap};
 use ratatui::{DefaultTerminal, Frame, TerminalOptions, Viewport};
 
-use super::editor::{Edit, Editor, Key};
+use super::editor::{Edit, Editor};
 use crate::board::{Row as NodeRow, Snapshot};
 use crate::command::help::verbs;
 use crate::command::{Outcome, Session};
@@ -35,7 +35,7 @@ const PROMPT: &str = "lab> ";
 const BAD: [&str; 3] = ["AT ONCE", "nobody", "no answer"];
 
 /// The output of a command, or the reason why it failed.
-type Said = Result<String, String>;
+type Output = Result<String, String>;
 
 struct Front<'a> {
     session: &'a Session,
@@ -43,7 +43,7 @@ struct Front<'a> {
     /// Names for the completion.
     names: Vec<String>,
     commands: Sender<String>,
-    said: Receiver<Said>,
+    output: Receiver<Output>,
     /// Number of commands that run or wait.
     busy: usize,
     seen: usize,
@@ -59,11 +59,11 @@ pub(super) fn run(session: &Arc<Session>) -> Result<()> {
     let terminal = ratatui::try_init_with_options(options);
     let mut terminal = terminal.context("cannot use the terminal")?;
     let (commands, queue) = channel();
-    let (report, said) = channel();
+    let (report, output) = channel();
     // Nothing waits for this thread. A command that still waits ends with the process.
     let worker = Arc::clone(session);
-    let told = report.clone();
-    thread("commands", move || run_commands(&worker, &queue, &told))?;
+    let reports = report.clone();
+    thread("commands", move || run_commands(&worker, &queue, &reports))?;
     let starter = Arc::clone(session);
     thread("power", move || {
         if let Err(error) = starter.lab().power_on_all() {
@@ -75,7 +75,7 @@ pub(super) fn run(session: &Arc<Session>) -> Result<()> {
         editor: Editor::default(),
         names: names(lab),
         commands,
-        said,
+        output,
         busy: 0,
         seen: 0,
         snapshot: Snapshot::default(),
@@ -88,10 +88,10 @@ pub(super) fn run(session: &Arc<Session>) -> Result<()> {
 
 /// Runs the command lines from `queue` in turn and sends each result to `report`, until the user
 /// quits or a channel closes.
-fn run_commands(session: &Session, queue: &Receiver<String>, report: &Sender<Said>) {
+fn run_commands(session: &Session, queue: &Receiver<String>, report: &Sender<Output>) {
     while let Ok(line) = queue.recv() {
-        let said = match session.run(&line) {
-            Ok(Outcome::Said(text)) => Ok(text),
+        let output = match session.run(&line) {
+            Ok(Outcome::Output(text)) => Ok(text),
             Ok(Outcome::Watch(node)) => {
                 session.watch(node);
                 Ok(String::new())
@@ -99,7 +99,7 @@ fn run_commands(session: &Session, queue: &Receiver<String>, report: &Sender<Sai
             Ok(Outcome::Quit) => return session.end(),
             Err(error) => Err(error.to_string()),
         };
-        if report.send(said).is_err() {
+        if report.send(output).is_err() {
             return;
         }
     }
@@ -131,10 +131,10 @@ impl Front<'_> {
                 }
             }
             changed |= self.news(terminal)?;
-            while let Ok(said) = self.said.try_recv() {
+            while let Ok(output) = self.output.try_recv() {
                 changed = true;
                 self.busy = self.busy.saturating_sub(1);
-                let (text, style) = match said {
+                let (text, style) = match output {
                     Ok(text) => (text, Style::new()),
                     Err(text) => (format!("error: {text}"), Style::new().fg(Color::Red)),
                 };
@@ -152,42 +152,25 @@ impl Front<'_> {
 
     fn press(&mut self, terminal: &mut DefaultTerminal, key: KeyEvent) -> std::io::Result<()> {
         let control = key.modifiers.contains(KeyModifiers::CONTROL);
-        let key = match key.code {
+        match key.code {
             KeyCode::Char('c') if control && self.busy > 0 => {
                 self.session.cancel();
                 return Ok(());
             }
-            KeyCode::Char('c') if control && self.editor.text().is_empty() => {
+            KeyCode::Char('c') if control && self.editor.line.value().is_empty() => {
                 print_above(terminal, &[Line::from("`quit` or Ctrl-D ends the lab")])?;
                 return Ok(());
             }
-            KeyCode::Char('d') if control && self.editor.text().is_empty() => {
+            KeyCode::Char('d') if control && self.editor.line.value().is_empty() => {
                 self.session.end();
                 return Ok(());
             }
-            KeyCode::Char('a') if control => Key::Home,
-            KeyCode::Char('e') if control => Key::End,
-            KeyCode::Char('c' | 'u') if control => Key::KillStart,
-            KeyCode::Char('k') if control => Key::KillEnd,
-            KeyCode::Char('w') if control => Key::KillWord,
-            KeyCode::Char('d') if control => Key::Delete,
-            KeyCode::Char(_) if control => return Ok(()),
-            KeyCode::Char(letter) => Key::Letter(letter),
-            KeyCode::Enter => Key::Enter,
-            KeyCode::Backspace => Key::Backspace,
-            KeyCode::Delete => Key::Delete,
-            KeyCode::Left => Key::Left,
-            KeyCode::Right => Key::Right,
-            KeyCode::Home => Key::Home,
-            KeyCode::End => Key::End,
-            KeyCode::Up => Key::Up,
-            KeyCode::Down => Key::Down,
-            KeyCode::Tab => Key::Tab,
-            _ => return Ok(()),
-        };
+            KeyCode::Char('c') if control => self.editor.line.reset(),
+            _ => {}
+        }
         let names = &self.names;
         let words = |at: usize| match at {
-            0 => verbs().map(str::to_owned).collect(),
+            0 => verbs(),
             _ => names.clone(),
         };
         match self.editor.key(key, words) {
@@ -252,9 +235,9 @@ impl Front<'_> {
         let lines = remarks.map(|line| Line::styled(line.as_str(), tone(line)));
         frame.render_widget(Paragraph::new(lines.collect::<Vec<_>>()), below);
         let busy = if self.busy > 0 { "… " } else { "" };
-        let text = format!("{busy}{PROMPT}{}", self.editor.text());
+        let text = format!("{busy}{PROMPT}{}", self.editor.line.value());
         frame.render_widget(text.as_str(), prompt);
-        let column = busy.chars().count() + PROMPT.len() + self.editor.cursor();
+        let column = busy.chars().count() + PROMPT.len() + self.editor.line.visual_cursor();
         let column = u16::try_from(column).unwrap_or(u16::MAX).min(prompt.width.saturating_sub(1));
         frame.set_cursor_position(Position::new(prompt.x + column, prompt.y));
     }

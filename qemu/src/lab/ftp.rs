@@ -19,7 +19,7 @@ const ROOM: [usize; 2] = [16_384, 1024];
 const LONGEST: usize = 4096;
 
 /// Which side opens FTP's data connection.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub enum FtpMode {
     /// The server, after `PORT`.
     Active,

@@ -14,7 +14,7 @@ use rustix::process::{Pid, PidfdFlags, pidfd_open};
 use serde_json::{Value, json};
 
 use super::argv::nic_id;
-use super::qmp::{self, Said};
+use super::qmp::{self, Output};
 use super::reset::Moment;
 use super::{Machine, MachineState, Message};
 use crate::core::Core;
@@ -72,7 +72,7 @@ pub(crate) fn serve(core: &Core, machine: &Machine, messages: &Receiver<Message>
             Message::Command { command, arguments, done } => {
                 actor.command(command, &arguments, done);
             }
-            Message::Said(generation, value) => actor.heard(generation, &value),
+            Message::Output(generation, value) => actor.heard(generation, &value),
             Message::Gone(generation) => actor.gone(generation),
             Message::Quit => break,
         }
@@ -102,7 +102,7 @@ impl Actor<'_> {
         });
         thread("qmp", move || {
             qmp::listen(hear, |value| {
-                let _ = inbox.send(Message::Said(generation, value));
+                let _ = inbox.send(Message::Output(generation, value));
             });
             let _ = inbox.send(Message::Gone(generation));
         })?;
@@ -211,7 +211,7 @@ impl Actor<'_> {
             }
             let left = deadline.saturating_duration_since(Instant::now());
             match self.messages.recv_timeout(left) {
-                Ok(Message::Said(generation, value)) => self.heard(generation, &value),
+                Ok(Message::Output(generation, value)) => self.heard(generation, &value),
                 Ok(Message::Gone(generation)) => self.gone(generation),
                 Ok(order) => postponed.push(order),
                 Err(_) => {
@@ -230,14 +230,14 @@ impl Actor<'_> {
             return;
         };
         match qmp::read(value) {
-            Said::Answer(id, result) => {
+            Output::Answer(id, result) => {
                 if let Some((command, done)) = running.waiting.remove(&id) {
                     let refused = |reason| format!("QEMU refused `{command}`: {reason}");
                     let _ = done.send(result.map_err(|reason| machine.fail(refused(reason))));
                 }
             }
-            Said::Event { name, data, at } => self.event(&name, &data, at),
-            Said::Other => {}
+            Output::Event { name, data, at } => self.event(&name, &data, at),
+            Output::Other => {}
         }
     }
 

@@ -10,7 +10,7 @@ use serde_json::{Value, json};
 
 /// A message from QEMU.
 #[derive(Clone, Debug, PartialEq)]
-pub(super) enum Said {
+pub(super) enum Output {
     /// The answer to a request: its result, or the error.
     Answer(u64, Result<Value, String>),
     /// An event, and when it happened by the wall clock.
@@ -20,20 +20,20 @@ pub(super) enum Said {
 }
 
 /// Parses a message.
-pub(super) fn read(message: &Value) -> Said {
+pub(super) fn read(message: &Value) -> Output {
     if let Some(name) = message["event"].as_str() {
         let part = |unit: &str| message["timestamp"][unit].as_u64().unwrap_or(0);
         let at = Duration::from_secs(part("seconds")) + Duration::from_micros(part("microseconds"));
-        return Said::Event { name: name.to_owned(), data: message["data"].clone(), at };
+        return Output::Event { name: name.to_owned(), data: message["data"].clone(), at };
     }
     let Some(id) = message["id"].as_u64() else {
-        return Said::Other;
+        return Output::Other;
     };
     if let Some(error) = message.get("error") {
         let reason = error["desc"].as_str().unwrap_or("no reason given");
-        return Said::Answer(id, Err(reason.to_owned()));
+        return Output::Answer(id, Err(reason.to_owned()));
     }
-    Said::Answer(id, Ok(message["return"].clone()))
+    Output::Answer(id, Ok(message["return"].clone()))
 }
 
 /// Sends a request. The answer will have the same number.
@@ -66,15 +66,15 @@ mod tests {
     #[test]
     fn messages_are_told_apart() {
         let of = |text: &str| read(&serde_json::from_str(text).unwrap());
-        assert_eq!(of(r#"{"QMP": {"version": {}}}"#), Said::Other);
-        let answer = Said::Answer(7, Ok(json!({})));
+        assert_eq!(of(r#"{"QMP": {"version": {}}}"#), Output::Other);
+        let answer = Output::Answer(7, Ok(json!({})));
         assert_eq!(of(r#"{"return": {}, "id": 7}"#), answer);
         let refused = of(r#"{"error": {"class": "GenericError", "desc": "no such NIC"}, "id": 8}"#);
-        assert_eq!(refused, Said::Answer(8, Err("no such NIC".to_owned())));
+        assert_eq!(refused, Output::Answer(8, Err("no such NIC".to_owned())));
         let event =
             of(r#"{"timestamp": {"seconds": 2}, "event": "RESET", "data": {"guest": true}}"#);
         let name = "RESET".to_owned();
         let data = json!({"guest": true});
-        assert_eq!(event, Said::Event { name, data, at: Duration::from_secs(2) });
+        assert_eq!(event, Output::Event { name, data, at: Duration::from_secs(2) });
     }
 }

@@ -4,7 +4,7 @@
 //! [`Cluster::file_hash`], and so do the secrets. Places in the file do not.
 
 mod admin;
-pub(crate) mod bgp;
+mod bgp;
 mod boot;
 pub(crate) mod filter;
 mod group;
@@ -33,21 +33,19 @@ pub use kodo_engine::config::{Affinity, Failback, HealthRule, OnStopFailure, Qua
 pub use kodo_settings::Secret;
 pub use kodo_settings::admin::{TlsMode, TokenRole};
 pub use kodo_settings::balancer::{
-    Balancer, Balancing, Check, CheckKind, Endpoint, Forward, Protocol, RealServer,
+    Balancer, Balancing, Check, CheckKind, Endpoint, Forward, Protocol, RealServer, SCHEDULERS,
 };
 pub use kodo_settings::network::{Cidr, Mac, NicId, PciAddress};
 pub use kodo_settings::service::{Bounds, Job, ProbeKind, Signal};
 pub use kodo_settings::volume::{FileSystem, Partition};
 
 pub use self::admin::{Admin, Tls, Token};
-pub use self::bgp::{Announcement, Community, Peer, Session, Speaker};
 pub use self::boot::{BootRange, Console, Firmware, Image, Microcode, Suite};
 pub use self::filter::{Filter, Network};
 pub use self::group::{Colocation, Group, Location, Member, Order, Worth};
 pub use self::identity::IdentityError;
 pub use self::node::{End, Fence, FenceKind, Node, Path, PathKind, Serial};
 pub use self::port::{Bond, BondMode, Nic, NicRole, Route, Transport, Tuning};
-pub use self::proxy::{Backend, Failover, Proxy, ProxyRoute};
 pub use self::quorum::{EvenSplit, SplitBrain, Witness};
 pub use self::root::{Agent, Layout, Origin, Provider, Root, Seccomp, User};
 pub use self::secrets::{FileKind, SecretFile};
@@ -55,6 +53,8 @@ pub use self::service::{Probe, Recipe, Service, ServiceKind};
 pub use self::timing::{Profile, Timing, Watchdog, Written};
 pub use self::vip::Vip;
 pub use self::volume::{Link, Replication, Store, Volume};
+pub use kodo_settings::bgp::{Announcement, Community, Peer, Session, Speaker};
+pub use kodo_settings::proxy::{Backend, Failover, Proxy, ProxyRoute};
 
 /// A cluster file without errors.
 #[derive(Clone, Debug, Serialize)]
@@ -139,7 +139,7 @@ pub struct Cluster {
     pub filter: Option<filter::Filter>,
     /// The BGP settings of each node; empty without `[bgp]`.
     #[serde(skip)]
-    pub bgp: Vec<bgp::Speaker>,
+    pub bgp: Vec<Speaker>,
     /// Names or addresses of NTP servers.
     #[serde(skip)]
     pub ntp: Vec<String>,

@@ -5,7 +5,7 @@
 pub(crate) mod admin;
 pub(crate) mod backup;
 pub(crate) mod balancer;
-pub mod bgp;
+pub(crate) mod bgp;
 pub(crate) mod boot;
 pub(crate) mod fence;
 pub mod filter;

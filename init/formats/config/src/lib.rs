@@ -25,10 +25,11 @@ pub use kodo_sealed::{Update, files};
 pub use crate::assembly::lower::UnknownNode;
 pub use crate::cluster::{BootRange, Cluster};
 pub use crate::diagnostic::{Diagnostic, Severity};
+pub use crate::features::service::bounds::OPEN_FILES;
 #[cfg(feature = "seccomp")]
 pub use crate::features::service::seccomp;
-pub use crate::features::service::{job::Schedule, recipe, start};
-pub use crate::features::{bgp, filter, monitoring};
+pub use crate::features::service::{recipe, start};
+pub use crate::features::{filter, monitoring};
 pub use crate::shared::changes::{Change, Place, Takes};
 pub use crate::shared::secrets::{FileKind, Loader};
 pub use crate::shared::size::parse_size;
@@ -36,19 +37,3 @@ pub use crate::shared::{secrets, text, time, words};
 pub use crate::tools::lab;
 #[cfg(feature = "report")]
 pub use crate::tools::{explain, keys, report};
-
-/// What the balancers of a file need from the kernel.
-pub mod ipvs {
-    pub use crate::features::balancer::{ftp_ports, method, modules};
-}
-
-/// The generated files of proxies.
-pub mod haproxy {
-    pub use crate::features::proxy::acme::CHALLENGES;
-    pub use crate::features::proxy::haproxy::{
-        CONFIGURATION, EXPIRES_FIRST, Failover, MASTER, MAX_CONNECTIONS, NODE_LIMIT, REQUEST_LOG,
-        STATISTICS, THREADS, authority, certificate, configuration, described, description,
-        proxy_of_line, server_name,
-    };
-    pub use crate::features::service::bounds::OPEN_FILES;
-}

@@ -10,6 +10,7 @@ pub(crate) mod lists;
 pub(crate) mod password;
 pub(crate) mod place;
 pub(crate) mod resources;
+pub(crate) mod schema;
 pub mod secrets;
 pub(crate) mod size;
 pub(crate) mod spelling;

@@ -58,3 +58,9 @@ pub fn derive(key: &Key, purpose: &[u8]) -> [u8; 32] {
 pub fn hex(bytes: &[u8]) -> String {
     bytes.iter().map(|byte| format!("{byte:02x}")).collect()
 }
+
+/// The SHA-256 digest of a text.
+#[must_use]
+pub fn sha256(text: &str) -> [u8; 32] {
+    <Sha256 as sha2::Digest>::digest(text).into()
+}

@@ -3,6 +3,7 @@
 use core::fmt;
 use core::net::{IpAddr, SocketAddr};
 use core::time::Duration;
+use std::collections::BTreeSet;
 
 use serde::{Deserialize, Serialize};
 
@@ -247,4 +248,61 @@ impl Balancing {
             ("udp_timeout", self.udp_timeout),
         ]
     }
+}
+
+/// A balancer's protocol, forwarding method and scheduler.
+#[must_use]
+pub fn method(balancer: &Balancer) -> String {
+    format!("{}, {}, {}", balancer.protocol.name(), balancer.forward.name(), balancer.schedule)
+}
+
+/// The schedulers of IPVS.
+pub const SCHEDULERS: [&str; 14] =
+    ["rr", "wrr", "lc", "wlc", "lblc", "lblcr", "dh", "sh", "sed", "nq", "mh", "fo", "ovf", "twos"];
+
+impl Protocol {
+    /// Its name in the cluster file.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Protocol::Tcp => "tcp",
+            Protocol::Udp => "udp",
+            Protocol::Ftp => "ftp",
+        }
+    }
+}
+
+impl Forward {
+    /// Its name in the cluster file.
+    #[must_use]
+    pub const fn name(self) -> &'static str {
+        match self {
+            Forward::Nat => "nat",
+            Forward::Direct => "direct",
+            Forward::Tunnel => "tunnel",
+        }
+    }
+}
+
+/// The kernel modules that these balancers need, with all schedulers, so that `kodo apply` can
+/// change one.
+#[must_use]
+pub fn modules(balancers: &[Balancer]) -> Vec<String> {
+    let schedulers = SCHEDULERS.iter().map(|name| format!("ip_vs_{name}"));
+    let common = ["crc32c_generic".to_owned()].into_iter().chain(schedulers);
+    let mut modules: Vec<String> = common.filter(|_| !balancers.is_empty()).collect();
+    if !ftp_ports(balancers).is_empty() {
+        modules.push("ip_vs_ftp".into());
+    }
+    if balancers.iter().any(|balancer| balancer.mark().is_some()) {
+        modules.push("nf_tables".into());
+    }
+    modules
+}
+
+/// The ports on which the kernel must read FTP commands.
+#[must_use]
+pub fn ftp_ports(balancers: &[Balancer]) -> BTreeSet<u16> {
+    let ftp = balancers.iter().filter(|balancer| balancer.protocol == Protocol::Ftp);
+    ftp.flat_map(|balancer| balancer.ports.iter().copied()).collect()
 }

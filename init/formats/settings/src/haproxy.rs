@@ -112,3 +112,12 @@ impl LocalState {
         text
     }
 }
+
+/// The directory of the generated files in the service's root, and its working directory.
+pub const DIRECTORY: &str = "/etc/haproxy";
+
+/// The name of the configuration.
+pub const CONFIGURATION: &str = "haproxy.cfg";
+
+/// The port of HTTP-01 challenges (RFC 8555, 8.3).
+pub const CHALLENGES: u16 = 80;

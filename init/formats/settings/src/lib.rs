@@ -5,6 +5,7 @@ pub mod acme;
 pub mod admin;
 pub mod backup;
 pub mod balancer;
+pub mod bgp;
 pub mod disks;
 pub mod fence;
 pub mod filter;
@@ -12,6 +13,9 @@ pub mod haproxy;
 pub mod image;
 pub mod monitoring;
 pub mod network;
+pub mod proxy;
+#[cfg(feature = "schedule")]
+pub mod schedule;
 mod secret;
 pub mod service;
 pub mod time;

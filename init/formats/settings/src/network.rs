@@ -94,6 +94,13 @@ pub struct LinkSettings {
     /// The offloads to turn off, by their short names in `ethtool`.
     pub disabled_offloads: Vec<String>,
 }
+
+/// The MTU of a port that sets none.
+pub const DEFAULT_MTU: u16 = 1500;
+/// The interval at which the kernel checks the carriers of a bond's members. The usual 100 ms would
+/// be a whole heartbeat.
+pub const BOND_MONITOR: core::time::Duration = core::time::Duration::from_millis(10);
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -114,3 +114,9 @@ pub struct TimeZone {
 
 /// The variable of a job that says when its last successful run began, if one is known.
 pub const LAST_SUCCESS: &str = "KODO_LAST_SUCCESS";
+
+/// The place of the node's own program in every root. It prepares a start, and then becomes
+/// the service or an operator's command.
+pub const STARTER: &str = "/usr/lib/kodo/start";
+/// The place of the node's own program in a service's root, as which it runs the agent.
+pub const AGENT_RUNNER: &str = "/usr/lib/kodo/ocf";

@@ -22,6 +22,8 @@ mod status;
 
 use std::path::Path;
 
+use kodo_settings::service::AGENT_RUNNER;
+
 /// The names under which this program appears in a service's root.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum AgentProgram {
@@ -37,7 +39,7 @@ pub(crate) fn role(program: &str) -> Option<AgentProgram> {
     let name = |path: &str| Path::new(path).file_name().map(ToOwned::to_owned);
     let own = name(program)?;
     let is = |path: &str| name(path).as_ref() == Some(&own);
-    if is(Agent::RUNNER) {
+    if is(AGENT_RUNNER) {
         return Some(AgentProgram::Runner);
     }
     Agent::SCORE.iter().any(|path| is(path)).then_some(AgentProgram::Score)

@@ -78,7 +78,7 @@ pub(crate) fn settings(cluster: &Cluster, node: &Node) -> Option<Replication> {
             .keys
             .iter()
             .map(|key| {
-                kodo_config::secrets::hex(&kodo_sealed::cipher::derive(key, b"kodo conntrack 1"))
+                kodo_sealed::cipher::hex(&kodo_sealed::cipher::derive(key, b"kodo conntrack 1"))
                     .into()
             })
             .collect(),

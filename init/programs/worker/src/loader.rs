@@ -10,7 +10,6 @@ use std::path::Path;
 use std::time::Duration;
 
 use kodo_config::cluster::{self, Cluster, Mac, ServiceKind};
-use kodo_config::files::{self, Listing};
 use kodo_config::start::{self, Start};
 use kodo_config::{Bundle, FileKind, secrets};
 use kodo_node::WITNESS_PORT;
@@ -18,6 +17,8 @@ use kodo_processes::admin::ActiveConfiguration;
 use kodo_processes::channel::{Link, memory};
 use kodo_processes::loader::{Boot, FromLoader};
 use kodo_processes::spawn;
+use kodo_sealed::files;
+use kodo_sealed::files::Listing;
 use kodo_sealed::root::{self, Roots};
 use kodo_settings::image::{ENROLLED, PARAMETER};
 use kodo_sys::beneath::Beneath;

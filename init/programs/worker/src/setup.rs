@@ -14,8 +14,9 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use kodo_config::cluster::TlsMode;
-use kodo_config::cluster::{self, Agent, Cluster, Node, ProbeKind, Root, Service, ServiceKind};
+use kodo_config::cluster::{
+    self, Agent, Cluster, Node, ProbeKind, Root, Service, ServiceKind, TlsMode,
+};
 use kodo_config::start::{COMMON_FILTER, FIRST_USER, Identity, Start};
 use kodo_node::ServiceSlots;
 use kodo_node::io::{Line, Port, ServiceId};
@@ -28,6 +29,7 @@ use kodo_processes::sizes::Sizes;
 use kodo_processes::svc::{APPLICATION_WEIGHT, RootSetup, ServiceSetup};
 use kodo_sealed::slot::{Uploads, signer};
 use kodo_settings::backup::Task;
+use kodo_settings::service::{AGENT_RUNNER, STARTER};
 use kodo_web_server::role::InstanceRole;
 
 use crate::helpers::SELF;
@@ -246,13 +248,13 @@ fn rooted(
         && (works_on_volume || !root.before_start.is_empty() || !root.layout.persistent.is_empty());
     let (program, arguments) = match &root.agent {
         _ if service.backup.is_some() => {
-            (Root::STARTER.to_owned(), start::arguments(false, &[], &Task::Idle.command(&[])))
+            (STARTER.to_owned(), start::arguments(false, &[], &Task::Idle.command(&[])))
         }
-        Some(agent) => (Agent::RUNNER.to_owned(), runner(cluster, service, agent)),
+        Some(agent) => (AGENT_RUNNER.to_owned(), runner(cluster, service, agent)),
         None if !is_prepared => (launch.command, launch.arguments),
         None => {
             let arguments = start::arguments(!root.notifies, &root.before_start, &launch.arguments);
-            (Root::STARTER.to_owned(), arguments)
+            (STARTER.to_owned(), arguments)
         }
     };
     let probe = match &service.probe.kind {
@@ -295,7 +297,7 @@ fn rooted(
 fn runner(cluster: &Cluster, service: &Service, agent: &Agent) -> Vec<String> {
     let time = |name: &str, time: Duration| format!("{name}={}", time.as_millis());
     let mut arguments = vec![
-        Agent::RUNNER.to_owned(),
+        AGENT_RUNNER.to_owned(),
         format!("{}:{}", agent.provider, agent.kind),
         time("start", service.start_timeout),
         time("stop", service.stop_timeout),

@@ -14,7 +14,8 @@ use std::process::Command;
 use std::sync::mpsc::{RecvTimeoutError, channel};
 use std::time::Duration;
 
-use kodo_config::cluster::{Layout, Root};
+use kodo_config::cluster::Layout;
+use kodo_settings::service::STARTER;
 use kodo_sys::ready;
 
 /// If `before_start` runs longer than this, a line is printed to help explain a start timeout.
@@ -25,14 +26,14 @@ pub(crate) const DIRECTORY: &str = "KODO_DIRECTORY";
 
 /// Whether this process was started for that, by the name of its program.
 pub(crate) fn is_asked(program: &str) -> bool {
-    program == Root::STARTER
+    program == STARTER
 }
 
 /// Builds the arguments for [`run`], starting with the name of this program. With `notifies`, this
 /// program sends the readiness notification once the preparation is done, so that no health check
 /// runs earlier.
 pub(crate) fn arguments(notifies: bool, hook: &[String], program: &[String]) -> Vec<String> {
-    let own = [Root::STARTER.to_owned(), notifies.to_string(), hook.len().to_string()];
+    let own = [STARTER.to_owned(), notifies.to_string(), hook.len().to_string()];
     own.iter().chain(hook).chain(program).cloned().collect()
 }
 

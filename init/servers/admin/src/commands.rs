@@ -2,11 +2,11 @@
 
 use kodo_api as api;
 use kodo_api::{ErrorCode, Order};
-use kodo_config::cluster::Endpoint;
 use kodo_engine::surface::{Command, Refusal};
 use kodo_engine::{GroupId, NodeId};
 use kodo_node::io::{Refused, Reply, Request as Ask};
 use kodo_processes::admin::ToNode;
+use kodo_settings::balancer::Endpoint;
 
 use crate::Name;
 use crate::app::App;

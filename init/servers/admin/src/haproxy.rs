@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use kodo_api::{Balancer, Server, ServerState};
-use kodo_config::haproxy::server_name;
+use kodo_generators::haproxy::server_name;
 use kodo_probe::haproxy;
 use kodo_probe::haproxy::{Info, Row, Servers};
 use tokio::time::timeout;

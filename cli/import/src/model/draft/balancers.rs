@@ -1,19 +1,19 @@
 //! Adds balancers to the draft, and reports the settings and servers that they lose.
 
+use kodo_config::cluster::SCHEDULERS;
+
 use crate::model::agents::{is_secret, setting, short};
 use crate::model::balancer::{BALANCERS_MAX, Balancer, Endpoint, Forward, Probe, SERVERS_MAX};
 use crate::model::draft::Draft;
-use crate::model::names::{is_in, shorten};
+use crate::model::names::shorten;
 use crate::model::note::{Place, Weight};
 use crate::model::pattern;
-
-const SCHEDULERS: &str = "rr wrr lc wlc lblc lblcr dh sh sed nq mh fo ovf twos";
 
 impl Balancer {
     /// Sets the scheduler, or reports that there is none of this name.
     pub(crate) fn schedule(&mut self, draft: &mut Draft, place: &Place, name: &str) {
         let name = name.to_ascii_lowercase();
-        if is_in(SCHEDULERS, &name) {
+        if SCHEDULERS.contains(&name.as_str()) {
             self.schedule = name;
         } else {
             let why = format!("IPVS has no such scheduler: `{}` is used", self.schedule);

@@ -33,7 +33,7 @@ pub(super) fn add(site: Site<'_>, program: Program, place: Place) {
     );
     words.push((
         "open_files",
-        format!("{}   # its own files set the limits", kodo_config::haproxy::OPEN_FILES),
+        format!("{}   # its own files set the limits", kodo_config::OPEN_FILES),
     ));
     words.extend(site.logs_requests.then(|| ("request_log", "true".to_owned())));
     let lists = [("debian", site.packages), ("keep", site.keep), ("writable", site.writable)];

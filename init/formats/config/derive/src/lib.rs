@@ -1,7 +1,8 @@
-//! `#[derive(Documented)]`: makes the doc comments of a table's struct and of its fields available
-//! as constants. The JSON Schema and the reference of the cluster file are made from them.
+//! `#[derive(Documented)]`: gives the code the doc comments and the types of a table's fields. The JSON Schema and the reference of the cluster file are made from them.
 
 use proc_macro::{Delimiter, TokenStream, TokenTree};
+
+const SCHEMA: &str = "crate::shared::schema";
 
 /// Implements the trait `Documented` of `kodo-config`, for a struct with named fields and no
 /// generics.
@@ -12,21 +13,31 @@ pub fn documented(input: TokenStream) -> TokenStream {
         panic!("only a struct with named fields and no generics can be `Documented`")
     };
     let body: Vec<_> = body.stream().into_iter().collect();
-    // A comma inside a type's `<>` makes a part without comments, which is skipped.
-    let fields = body.split(|token| is(token, ',')).filter_map(|field| {
-        let name = field.split(|token| is(token, ':')).next()?.last()?;
-        let lines = doc_lines(field);
-        (!lines.is_empty()).then(|| format!("(\"{name}\", &[{lines}]),"))
-    });
+    let mut depth = 0;
+    let ends_field = |token: &TokenTree| {
+        depth += i32::from(is(token, '<')) - i32::from(is(token, '>'));
+        depth == 0 && is(token, ',')
+    };
+    let keys: String = body.split(ends_field).filter_map(key).collect();
     let code = format!(
-        "impl crate::shared::table::Documented for {name} {{
-            const TABLE: crate::shared::table::DocComment = &[{}];
-            const KEYS: &'static [(&'static str, crate::shared::table::DocComment)] = &[{}];
+        "impl {SCHEMA}::Documented for {name} {{
+            const TABLE: {SCHEMA}::DocComment = &[{}];
+            fn keys() -> Vec<(&'static str, {SCHEMA}::DocComment, {SCHEMA}::Values)> {{
+                vec![{keys}]
+            }}
         }}",
         doc_lines(head),
-        fields.collect::<String>()
     );
     code.parse().expect("valid Rust")
+}
+
+/// The name, the doc comment and the values of a field, as an expression with a comma.
+fn key(field: &[TokenTree]) -> Option<String> {
+    let colon = field.iter().position(|token| is(token, ':'))?;
+    let name = field[..colon].last()?;
+    let of_type: TokenStream = field[colon + 1..].iter().cloned().collect();
+    let values = format!("<{of_type} as {SCHEMA}::KeyType>::values()");
+    Some(format!("(\"{name}\", &[{}], {values}),", doc_lines(field)))
 }
 
 fn is(token: &TokenTree, punctuation: char) -> bool {

@@ -110,9 +110,6 @@ pub enum Transport {
 }
 
 impl Nic {
-    /// The MTU of a port that sets none.
-    pub const MTU: u16 = 1500;
-
     /// How late gigabit copper may report a broken link (`maxwait_timer`, IEEE 802.3 clause 40).
     pub const LATE_CARRIER: core::time::Duration = core::time::Duration::from_millis(750);
 
@@ -154,12 +151,6 @@ impl Nic {
         let reached = all.filter(|address| config.next_hop(*address).is_some());
         reached.min_by_key(|address| (!self.is_on_link(*address), address.is_ipv6()))
     }
-}
-
-impl Bond {
-    /// The interval at which the kernel checks the members' carriers. The usual 100 ms would be a
-    /// whole heartbeat.
-    pub const MONITOR: core::time::Duration = core::time::Duration::from_millis(10);
 }
 
 impl fmt::Display for Route {

@@ -106,11 +106,7 @@ impl Layout {
     }
 }
 
-impl Root {
-    /// The place of the node's own program in every root. It prepares a start, and then becomes
-    /// the service or an operator's command.
-    pub const STARTER: &'static str = "/usr/lib/kodo/start";
-}
+impl Root {}
 
 /// Which system calls a service may use, within the rights of its user.
 #[derive(Clone, Debug, Default, Serialize)]
@@ -205,8 +201,6 @@ impl Agent {
     pub const ROOT: &'static str = "/usr/lib/ocf/resource.d";
     /// The directory for the state of agents: in memory, empty at each start.
     pub const STATE: &'static str = "/run/resource-agents";
-    /// The place of the node's own program in the root. It runs the agent.
-    pub const RUNNER: &'static str = "/usr/lib/kodo/ocf";
     /// Further names of that program in the root. Agents call them to report how suitable their
     /// instance is for promotion.
     pub const SCORE: [&'static str; 2] = ["/usr/sbin/crm_attribute", "/usr/sbin/crm_master"];

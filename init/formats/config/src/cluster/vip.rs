@@ -3,8 +3,8 @@
 use kodo_settings::network::Cidr;
 use serde::{Serialize, Serializer};
 
-use super::bgp::Announcement;
 use super::identity::Hash;
+use kodo_settings::bgp::Announcement;
 
 /// A virtual IP: one address, or several that move together.
 #[derive(Clone, Debug, Serialize)]

@@ -16,7 +16,7 @@ use core::time::Duration;
 use std::collections::BTreeSet;
 
 use kodo_config_derive::Documented;
-use kodo_settings::balancer::Endpoint;
+use kodo_settings::balancer::{Endpoint, SCHEDULERS, ftp_ports};
 use serde::Deserialize;
 use serde::de::{Deserializer, SeqAccess, Visitor};
 use toml::Spanned;
@@ -27,6 +27,7 @@ use crate::diagnostic::Sink;
 use crate::shared::check::{at_least, take, value};
 use crate::shared::entry::Entry;
 use crate::shared::lists::{Unique, too_many};
+use crate::shared::schema::{Form, key_types};
 use crate::shared::spelling;
 use crate::shared::value::{Choice, Name, Parse, Text};
 
@@ -114,6 +115,8 @@ pub(crate) struct Tables {
 #[derive(Debug)]
 struct Ports(Vec<i64>);
 
+key_types!(Ports => [Form::Integer, Form::Integers]);
+
 impl<'de> Deserialize<'de> for Ports {
     fn deserialize<D: Deserializer<'de>>(deserializer: D) -> Result<Self, D::Error> {
         struct Reader;
@@ -139,35 +142,36 @@ impl<'de> Deserialize<'de> for Ports {
 
 impl Choice for Protocol {
     const WHAT: &'static str = "a balancer's protocol";
-    const WORDS: &'static [(&'static str, Self)] =
-        &[("tcp", Self::Tcp), ("udp", Self::Udp), ("ftp", Self::Ftp)];
+    const WORDS: &'static [(&'static str, Self)] = &[
+        (Self::Tcp.name(), Self::Tcp),
+        (Self::Udp.name(), Self::Udp),
+        (Self::Ftp.name(), Self::Ftp),
+    ];
 }
 
 impl Choice for Forward {
     const WHAT: &'static str = "a forwarding method";
-    const WORDS: &'static [(&'static str, Self)] =
-        &[("nat", Self::Nat), ("direct", Self::Direct), ("tunnel", Self::Tunnel)];
+    const WORDS: &'static [(&'static str, Self)] = &[
+        (Self::Nat.name(), Self::Nat),
+        (Self::Direct.name(), Self::Direct),
+        (Self::Tunnel.name(), Self::Tunnel),
+    ];
 }
 
 #[derive(Clone, Copy, Debug)]
 struct Scheduler(&'static str);
 
-macro_rules! schedulers {
-    ($($name:literal),+) => { &[$(($name, Scheduler($name))),+] };
-}
-
 impl Choice for Scheduler {
     const WHAT: &'static str = "a scheduler of IPVS";
-    const WORDS: &'static [(&'static str, Self)] = schedulers!(
-        "rr", "wrr", "lc", "wlc", "lblc", "lblcr", "dh", "sh", "sed", "nq", "mh", "fo", "ovf",
-        "twos"
-    );
-}
-
-/// A balancer's protocol, forwarding method and scheduler.
-#[must_use]
-pub fn method(balancer: &Balancer) -> String {
-    format!("{}, {}, {}", balancer.protocol.word(), balancer.forward.word(), balancer.schedule)
+    const WORDS: &'static [(&'static str, Self)] = &{
+        let mut words = [("", Scheduler("")); SCHEDULERS.len()];
+        let mut at = 0;
+        while at < words.len() {
+            words[at] = (SCHEDULERS[at], Scheduler(SCHEDULERS[at]));
+            at += 1;
+        }
+        words
+    };
 }
 
 impl Cluster {
@@ -180,29 +184,6 @@ impl Cluster {
             self.services.iter().find(|service| is_tcp && balancer.ports.contains(&service.port));
         found.map(|service| service.name.as_str())
     }
-}
-
-/// The kernel modules that these balancers need, with all schedulers, so that `kodo apply` can
-/// change one.
-#[must_use]
-pub fn modules(balancers: &[Balancer]) -> Vec<String> {
-    let schedulers = Scheduler::WORDS.iter().map(|(name, _)| format!("ip_vs_{name}"));
-    let common = ["crc32c_generic".to_owned()].into_iter().chain(schedulers);
-    let mut modules: Vec<String> = common.filter(|_| !balancers.is_empty()).collect();
-    if !ftp_ports(balancers).is_empty() {
-        modules.push("ip_vs_ftp".into());
-    }
-    if balancers.iter().any(|balancer| balancer.mark().is_some()) {
-        modules.push("nf_tables".into());
-    }
-    modules
-}
-
-/// The ports on which the kernel must read FTP commands.
-#[must_use]
-pub fn ftp_ports(balancers: &[Balancer]) -> BTreeSet<u16> {
-    let ftp = balancers.iter().filter(|balancer| balancer.protocol == Protocol::Ftp);
-    ftp.flat_map(|balancer| balancer.ports.iter().copied()).collect()
 }
 
 /// Checks all balancers against the rest of the file.

@@ -1,6 +1,5 @@
 //! `[bgp]` and `[[node.bgp]]`: the routers to which nodes announce routed VIPs.
 
-pub mod bird;
 pub(crate) mod changes;
 mod community;
 mod vips;
@@ -14,7 +13,6 @@ use kodo_settings::time::Show;
 use serde::Deserialize;
 use toml::Spanned;
 
-use crate::cluster::bgp::HOLD_TIME;
 use crate::cluster::{Cluster, Member, NicRole, Node, Peer, Session, Speaker};
 use crate::diagnostic::Sink;
 use crate::features::monitoring::reader;
@@ -23,6 +21,7 @@ use crate::shared::entry::Entry;
 use crate::shared::lists::too_many;
 use crate::shared::secrets::Loader;
 use crate::shared::value::Text;
+use kodo_settings::bgp::HOLD_TIME;
 
 /// The most peers of a node.
 const PEERS: usize = 8;

@@ -7,7 +7,6 @@ mod implied;
 pub(crate) mod nat;
 pub mod packet;
 mod rules;
-pub mod script;
 mod tracking;
 mod traffic;
 mod translate;

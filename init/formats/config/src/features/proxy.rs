@@ -1,11 +1,10 @@
 //! `[[proxy]]`: an HTTP, HTTPS or TCP listener of a generated HAProxy.
 //!
 //! The proxies of a group become one service ([`service`]), whose files are generated
-//! ([`haproxy`]). So they are delivered, tested, stored and reloaded like any service's files.
+//! (`kodo_generators::haproxy`). So they are delivered, tested, stored and reloaded like any service's files.
 
 pub(crate) mod acme;
 pub(crate) mod changes;
-pub(crate) mod haproxy;
 pub(crate) mod route;
 pub(crate) mod service;
 pub(crate) mod short;

@@ -13,7 +13,6 @@ mod files;
 pub(crate) mod job;
 pub(crate) mod probe;
 pub mod recipe;
-mod schedule;
 #[cfg(feature = "seccomp")]
 pub mod seccomp;
 pub mod start;

@@ -11,14 +11,14 @@
 use std::path::Path;
 
 use kodo_engine::Key;
-use sha2::{Digest, Sha256};
+use sha2::Digest;
 
 use super::text;
 use super::value::{Hex256, Name, Parse};
 pub use crate::cluster::FileKind;
 use crate::cluster::Token;
 
-pub use kodo_sealed::cipher::hex;
+pub use kodo_sealed::cipher::{hex, sha256};
 
 /// The file in which `kodo init` stores the operator's token, beside the cluster file.
 pub const OPERATOR_TOKEN: &str = "operator.token";
@@ -195,12 +195,6 @@ pub fn parse_tokens(text: &str) -> Result<Vec<Token>, String> {
 #[must_use]
 pub fn token_line(name: &str, token: &str) -> String {
     format!("{name} {}\n", hex(&sha256(token)))
-}
-
-/// The hash of a token. Nodes store only this.
-#[must_use]
-pub fn sha256(token: &str) -> [u8; 32] {
-    Sha256::digest(token).into()
 }
 
 #[cfg(test)]

@@ -13,6 +13,7 @@ use toml_parser::Source;
 use toml_parser::lexer::TokenKind;
 
 use super::entry::Entry;
+use super::schema::Documented;
 use super::{hints, syntax};
 use crate::diagnostic::{Severity, Sink, Vocabulary};
 
@@ -236,17 +237,6 @@ impl<'a> Table<'a> {
 /// The second struct of a table whose keys are all in one struct.
 #[derive(Debug, Deserialize)]
 struct Nothing {}
-
-/// The lines of a doc comment.
-pub(crate) type DocComment = &'static [&'static str];
-
-/// The doc comments of a table's struct. They are written for users: see
-/// `tools::keys::Description`.
-#[cfg_attr(not(feature = "report"), allow(dead_code, reason = "a node prints no reference"))]
-pub(crate) trait Documented {
-    const TABLE: DocComment;
-    const KEYS: &'static [(&'static str, DocComment)];
-}
 
 /// Collects the tables of the cluster file. Two structs may share a header.
 pub(crate) trait Catalogue {

@@ -1,7 +1,5 @@
 //! Lists the keys of the cluster file with their types and descriptions, for `kodo schema` and the
 //! manual.
-//!
-//! The parser itself is asked: each key is given a value of each TOML type.
 
 #[cfg(test)]
 mod reference;
@@ -10,34 +8,9 @@ use serde::de::DeserializeOwned;
 
 use crate::assembly::read;
 use crate::features::sysctl;
-use crate::shared::table::{Catalogue, DocComment, Documented, fields};
-
-/// A form of value in TOML.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Form {
-    /// A string.
-    String,
-    /// A whole number.
-    Integer,
-    /// `true` or `false`.
-    Boolean,
-    /// A list of strings.
-    Strings,
-    /// A list of whole numbers.
-    Integers,
-    /// A table of strings, whose keys the user chooses.
-    Map,
-}
-
-const SAMPLES: [(Form, &str); 6] = [
-    // A NIC's `address` takes no other string.
-    (Form::String, "\"dhcp\""),
-    (Form::Integer, "1"),
-    (Form::Boolean, "true"),
-    (Form::Strings, "[\"1\"]"),
-    (Form::Integers, "[1]"),
-    (Form::Map, "{ name = \"1\" }"),
-];
+pub use crate::shared::schema::Form;
+use crate::shared::schema::{DocComment, Documented};
+use crate::shared::table::Catalogue;
 
 /// One key of a table.
 #[derive(Clone, Debug)]
@@ -49,7 +22,7 @@ pub struct Key {
     /// The forms that its value may have.
     pub forms: Vec<Form>,
     /// Its valid strings; empty if there is no fixed set.
-    pub choices: Vec<String>,
+    pub choices: Vec<&'static str>,
     /// Whether its table must always have it.
     pub is_required: bool,
     /// Its own description.
@@ -94,51 +67,17 @@ pub fn all() -> Vec<Key> {
     keys
 }
 
-const MISSING: &str = "missing field ";
-
-/// Why these lines are not a `T`; empty if they are.
-fn objection<T: DeserializeOwned>(lines: &str) -> String {
-    toml::from_str::<T>(lines).err().map_or(String::new(), |error| error.message().to_owned())
-}
-
-/// `objection` is that of the table's struct.
-fn probe(header: &'static str, names: &[&'static str], objection: fn(&str) -> String) -> Vec<Key> {
-    let accepted = |name: &str| {
-        let accepts = |sample: &str| {
-            let why = objection(&format!("{name} = {sample}"));
-            why.is_empty() || why.starts_with(MISSING)
-        };
-        SAMPLES.into_iter().filter(|(_, sample)| accepts(sample)).collect::<Vec<_>>()
-    };
-    let line =
-        |name: &str| accepted(name).first().map(|(_, sample)| format!("{name} = {sample}\n"));
-    let lines: Vec<_> = names.iter().filter_map(|name| Some((name, line(name)?))).collect();
-    let key = |name: &&'static str| {
-        let others = lines.iter().filter(|(other, _)| *other != name);
-        let without_it: String = others.map(|(_, line)| line.as_str()).collect();
-        // No key takes a fraction. The message then quotes the choices after a colon.
-        let message = objection(&format!("{name} = 0.5"));
-        let quoted = message.split_once(": \"").map_or("", |(_, choices)| choices);
-        Key {
-            header,
-            name,
-            forms: accepted(name).iter().map(|(form, _)| *form).collect(),
-            choices: quoted.split_terminator('"').step_by(2).map(str::to_owned).collect(),
-            is_required: objection(&without_it).starts_with(MISSING),
-            description: Description::default(),
-            table: Description::default(),
-        }
-    };
-    names.iter().map(key).collect()
-}
-
 impl Catalogue for Vec<Key> {
     fn add<T: DeserializeOwned + Documented>(&mut self, header: &'static str) {
-        for key in probe(header, &fields::<T>(), objection::<T>) {
-            let comment = T::KEYS.iter().find(|(name, _)| *name == key.name);
-            let description = Description::parse(comment.map_or(&[], |(_, lines)| lines));
-            self.push(Key { description, table: Description::parse(T::TABLE), ..key });
-        }
+        self.extend(T::keys().into_iter().map(|(name, comment, values)| Key {
+            header,
+            name,
+            forms: values.forms,
+            choices: values.choices,
+            is_required: values.is_required,
+            description: Description::parse(comment),
+            table: Description::parse(T::TABLE),
+        }));
     }
 
     fn add_names(&mut self, header: &'static str, names: &[&'static str]) {

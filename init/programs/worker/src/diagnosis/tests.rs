@@ -5,7 +5,7 @@ use std::net::{TcpListener, TcpStream, UdpSocket};
 use std::os::fd::AsFd as _;
 
 use kodo_api::{Attempt, Capture, Connection, ConnectionKind, NetTest};
-use kodo_config::filter::script::script;
+use kodo_generators::nftables::script;
 use kodo_processes::streams::{CaptureTask, ConnectionsTask};
 use kodo_sys::seqpacket::pair;
 

@@ -21,7 +21,6 @@ use std::os::fd::OwnedFd;
 use std::time::Duration;
 
 use kodo_api::Reason;
-use kodo_config::cluster::Balancer;
 use kodo_engine::surface::Level;
 use kodo_node::fact::{Class, EventKind};
 use kodo_node::io::Unserved;
@@ -29,6 +28,7 @@ use kodo_node::status::Name;
 use kodo_processes::balancer::{BalancerSetup, FromBalancer, Situation, ToBalancer};
 use kodo_processes::channel::{Incoming, Link};
 use kodo_processes::checker::{Checked, Target, target, targets};
+use kodo_settings::balancer::Balancer;
 use kodo_sys::ipvs::Ipvs;
 use kodo_sys::poll::{Interest, Poller, Ready};
 use kodo_sys::{Result, clock};
@@ -397,7 +397,7 @@ impl Helper {
     /// Each server of each balancer, with its check.
     fn entries(
         &self,
-    ) -> impl Iterator<Item = ((kodo_sys::ipvs::Match, kodo_config::cluster::Endpoint), Target)>
+    ) -> impl Iterator<Item = ((kodo_sys::ipvs::Match, kodo_settings::balancer::Endpoint), Target)>
     {
         let all = self
             .setup

@@ -10,10 +10,10 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use kodo_api::Peering;
-use kodo_config::cluster::Speaker;
 use kodo_node::io::Preference;
 use kodo_processes::bgp::{FromBgp, Sessions, ToBgp};
 use kodo_processes::channel::{Incoming, Link};
+use kodo_settings::bgp::Speaker;
 use kodo_sys::Result;
 
 use self::bird::Bird;
@@ -109,7 +109,7 @@ impl Helper {
     }
 
     fn serve(&mut self, speaker: &Speaker) -> Result<Vec<Peering>> {
-        let wanted = kodo_config::bgp::bird::configuration(speaker, &self.routes);
+        let wanted = kodo_generators::bird::configuration(speaker, &self.routes);
         let (bird, present) = match &mut self.bird {
             Some(running) => running,
             none => none.insert((Bird::start(&wanted)?, wanted.clone())),

@@ -26,12 +26,12 @@ use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use kodo_api::{Applied, Install, Storage};
-use kodo_config::files::{DIRECTORY, Entry, Listing};
 use kodo_engine::Key;
 use kodo_node::fact::Class;
 use kodo_processes::channel::Link;
 use kodo_processes::channel::memory::content;
 use kodo_processes::files::{DISK_TIMEOUT, FromFiles, Report, ToFiles};
+use kodo_sealed::files::{DIRECTORY, Entry, Listing};
 use kodo_sealed::transfer::{self, Extent, Message};
 use kodo_sys::disk::Disk;
 use kodo_sys::seqpacket::Channel;
@@ -283,7 +283,7 @@ impl Helper {
         });
         let inline = core::mem::take(&mut plan.inline);
         let put =
-            |file: &kodo_config::files::File| self.store.put(&Entry::of(file), 0, &file.content);
+            |file: &kodo_sealed::files::File| self.store.put(&Entry::of(file), 0, &file.content);
         let opened = opened.and_then(|()| inline.iter().try_for_each(put));
         let sites = plan.services.iter().filter_map(|service| self.sites.get(&service.service));
         let in_image = sites.flat_map(|site| &site.image.entries).map(|entry| entry.id).collect();

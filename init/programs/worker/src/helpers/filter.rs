@@ -8,13 +8,14 @@ use std::os::fd::AsFd as _;
 use std::time::Duration;
 
 use kodo_api::{FILTER_TRIAL, Filter, FilterRule, FilterSummary};
-use kodo_config::filter::script::{self, Counts, hook, script, script_with_counts, trial};
+use kodo_generators::nftables;
+use kodo_generators::nftables::{Counts, hook, script, script_with_counts, trial};
 use kodo_processes::admin::{DroppedPacket, FromNode};
 use kodo_processes::channel::{Incoming, Link, memory};
 use kodo_processes::filter::{FromFilter, ToFilter};
 use kodo_processes::sizes::Sizes;
 use kodo_settings::filter::{MODULES, Rule, Ruleset, Translations};
-use kodo_sys::{Result, nflog, nftables};
+use kodo_sys::{Result, nflog};
 
 use super::{Index, tools};
 
@@ -57,7 +58,8 @@ fn prepare_kernel() -> Result<()> {
 /// Reads the packets and bytes of all named counters from the kernel.
 fn read_counters() -> Result<Counts> {
     let mut all = Counts::new();
-    nftables::counters(TICK, |name, counts| _ = all.insert(name.to_owned(), counts)).map(|()| all)
+    kodo_sys::nftables::counters(TICK, |name, counts| _ = all.insert(name.to_owned(), counts))
+        .map(|()| all)
 }
 
 /// Converts a rule to its form in the API, with counters of zero.
@@ -144,10 +146,10 @@ impl Helper {
                     let _ = std::thread::Builder::new()
                         .spawn(move || stale::remove(&old, &translations));
                 }
-                self.counters = script::counters(&rules);
+                self.counters = nftables::counters(&rules);
                 // Until the filter is open, no line of the cluster file is to blame for a drop.
                 if is_open && self.drops.is_none() {
-                    self.drops = nflog::Group::bind(script::LOG_GROUP, TICK).ok();
+                    self.drops = nflog::Group::bind(nftables::LOG_GROUP, TICK).ok();
                 }
                 self.summary =
                     FilterSummary { file: kodo_api::hash(file), ..FilterSummary::default() };
@@ -198,7 +200,7 @@ impl Helper {
             [rule.packets, rule.bytes] = of(name);
         }
         [self.summary.dropped_input, self.summary.dropped_forward] =
-            script::DROPPED.map(|name| of(name)[0]);
+            nftables::DROPPED.map(|name| of(name)[0]);
         let report = Filter {
             summary: Some(self.summary.clone()),
             rules: self.rules.clone(),

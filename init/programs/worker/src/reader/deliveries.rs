@@ -1,12 +1,12 @@
 //! Translates an update into the files helper's tasks for each service.
 
 use kodo_config::cluster::{Member, ProbeKind, Provider, Service};
-use kodo_config::files::{Digests, Listing};
 use kodo_config::{Change, Cluster, Place, Takes};
 use kodo_node::config::Target;
 use kodo_node::io::ServiceId;
 use kodo_processes::plan::Duties;
 use kodo_processes::svc::{CheckSetup, ServiceSetup};
+use kodo_sealed::files::{Digests, Listing};
 use kodo_sealed::manifest::AnyUpdate;
 
 use super::Known;

@@ -2,9 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use kodo_config::Cluster;
-use kodo_config::Takes;
-use kodo_config::files::{Id, is_certificate};
+use kodo_config::{Cluster, Takes};
+use kodo_sealed::files::{Id, is_certificate};
 use kodo_sealed::manifest::AnyUpdate;
 
 use super::{Known, NAME, error_text, lines};

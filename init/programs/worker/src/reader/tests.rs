@@ -1,7 +1,7 @@
 //! Tests of the reader with good and bad files, sealed as operators seal them.
 
-use kodo_config::files::{Digests, File, Listing};
 use kodo_config::{Bundle, Cluster};
+use kodo_sealed::files::{Digests, File, Listing};
 use kodo_sealed::manifest::Manifest;
 
 use super::*;
@@ -500,7 +500,7 @@ impl Deployed {
             ..running(text, "old")
         };
         let mut known = node1(image(), image());
-        known.active.image = kodo_config::files::image(known.active.file, &digests);
+        known.active.image = kodo_sealed::files::image(known.active.file, &digests);
         known.active.files = digests.clone();
         let mut node = Deployed(known);
         stored.into_iter().for_each(|sealed| _ = node.take(sealed.to_vec(), Source::Disk));

@@ -1,9 +1,10 @@
 //! Translates the cluster file into the setup of this machine's NICs, bonds, ports and VIPs.
 
-use kodo_config::cluster::{BondMode, Cidr, Cluster, Nic, NicId, NicRole, Node, Transport};
+use kodo_config::cluster::{BondMode, Cidr, Cluster, NicId, NicRole, Node, Transport};
 use kodo_node::io::Port;
 use kodo_processes::net::{BondSetup, PortSetup, Prefixed, Socket, WireSetup};
 use kodo_processes::plan::WirePlan;
+use kodo_settings::network::DEFAULT_MTU;
 
 use super::id;
 use crate::helpers::net::host_prefix;
@@ -58,7 +59,7 @@ fn port(cluster: &Cluster, node: &Node, at: usize) -> PortSetup {
         port: Port(id(at)),
         name: Cluster::port_name(node, at),
         vlan: nic.vlan,
-        mtu: nic.mtu.unwrap_or(Nic::MTU),
+        mtu: nic.mtu.unwrap_or(DEFAULT_MTU),
         public,
         forward: nic.forward,
         balanced: public && !cluster.balancers.is_empty(),

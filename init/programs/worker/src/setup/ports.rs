@@ -5,7 +5,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 
 use kodo_boot_server::dhcp::{PROXY_PORT, SERVER_PORT};
 use kodo_config::cluster::{Cidr, Cluster, Group, Member, ProbeKind, Service, Transport};
-use kodo_config::haproxy::CHALLENGES;
+use kodo_settings::haproxy::CHALLENGES;
 use kodo_settings::image::BOOT_HTTP_PORT;
 use kodo_sys::ipvs::SYNC_PORT;
 use kodo_sys::port_guard::Port::{self, Tcp, Udp};

@@ -2,18 +2,19 @@
 
 use crate::helpers::unknown_servers;
 use kodo_config::cluster::{Cluster, NicRole, Node, Service};
-use kodo_config::haproxy;
 use kodo_engine::Key;
+use kodo_generators::haproxy;
 use kodo_processes::proxy::Instance;
 use kodo_processes::sizes::Sizes;
 use kodo_processes::svc::ServiceSetup;
 use kodo_sealed::cipher::derive;
 use kodo_settings::acme::{Setup, Wanted};
+use kodo_settings::proxy::Failover;
 
 /// Adds HAProxy's limits on open files, threads and connections to the setup of a service that runs
 /// proxies. They do not affect the cluster file's hash.
 pub(super) fn service(mut setup: ServiceSetup) -> ServiceSetup {
-    setup.open_files = haproxy::OPEN_FILES;
+    setup.open_files = kodo_config::OPEN_FILES;
     setup.bounds.pids = haproxy::THREADS;
     // HAProxy always gets the descriptor, so that a reload can turn the request log on.
     setup.request_log = Some(haproxy::REQUEST_LOG);
@@ -51,8 +52,8 @@ fn instance(cluster: &Cluster, service: &Service) -> Instance {
             {
                 instance.compared.insert(name.clone(), unknown_servers(&route.check));
             }
-            if failover != haproxy::Failover::Keep {
-                instance.exclusive.insert(name, failover == haproxy::Failover::Stay);
+            if failover != Failover::Keep {
+                instance.exclusive.insert(name, failover == Failover::Stay);
             }
         }
     }

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use axum::extract::State;
 use kodo_api::{BondMember, LinkCounters, Net, NetLink, NetNeighbour, NetRoute, NicSettings, Vlan};
-use kodo_config::cluster::Mac;
+use kodo_settings::network::Mac;
 use kodo_sys::inventory::{self, Kind, Link};
 use kodo_sys::netlink::Route;
 use kodo_sys::{cmdline, ethtool};

@@ -191,7 +191,7 @@ fn compare(bench: &Bench, seed: u64, tally: &mut Tally) {
             "{context}"
         );
     }
-    let converted = kodo_config::filter::script::script(
+    let converted = kodo_generators::nftables::script(
         &cluster.ruleset(&cluster.nodes[0]).expect("a filter").rules,
     );
     let probes: Vec<_> = (0..PROBES).map(|_| probe(&mut generator.random)).collect();

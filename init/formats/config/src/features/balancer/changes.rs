@@ -2,10 +2,9 @@
 
 use kodo_settings::balancer::Balancer;
 
-use super::{ftp_ports, modules};
 use crate::cluster::Cluster;
-use crate::shared::changes::{List, MODULES};
-use crate::shared::changes::{Named, Row, Takes, each, or_none, time};
+use crate::shared::changes::{List, MODULES, Named, Row, Takes, each, or_none, time};
+use kodo_settings::balancer::{ftp_ports, modules};
 
 /// Adds the differences in `[[balancer]]` and `[balancing]` to `list`.
 pub(crate) fn compare(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
@@ -48,7 +47,7 @@ impl Named for Balancer {
         let rows = [
             ("group", group.clone()),
             ("address", self.listens()),
-            ("method", super::method(self)),
+            ("method", kodo_settings::balancer::method(self)),
             ("sticky", or_none(&sticky.map(time))),
             ("emergency", or_none(emergency)),
             ("servers", each(servers)),

@@ -11,6 +11,7 @@ use crate::diagnostic::Sink;
 use crate::shared::check::{at_least, port, take};
 use crate::shared::entry::Entry;
 use crate::shared::http::{host_name, sound_body, sound_path, sound_status};
+use crate::shared::schema::{Form, key_types};
 use crate::shared::value::{Choice, Parsed, Text};
 
 pub(crate) use kodo_settings::balancer::{Check, CheckKind};
@@ -77,6 +78,8 @@ enum Status {
     One(u16),
     Class(String),
 }
+
+key_types!(Status => [Form::String, Form::Integer]);
 
 /// Checks the HTTP status that a health check expects. Returns `ANY_SUCCESS` for `"2xx"`, and also
 /// after reporting any other text.

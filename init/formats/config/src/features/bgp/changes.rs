@@ -1,9 +1,9 @@
 //! The differences between the BGP settings of two files.
 
-use crate::cluster::bgp::HOLD_TIME;
 use crate::cluster::{Cluster, Session, Speaker};
 use crate::shared::changes::{List, Place, Takes};
 use crate::shared::time::Show;
+use kodo_settings::bgp::HOLD_TIME;
 
 /// Adds one change to `list` for each node whose BGP settings differ.
 pub(crate) fn compare(list: &mut List, both @ [_, new_file]: [&Cluster; 2]) {
@@ -11,37 +11,34 @@ pub(crate) fn compare(list: &mut List, both @ [_, new_file]: [&Cluster; 2]) {
         let [old, new] = both.map(|file| file.speaker(node));
         // BIRD starts with the node.
         let takes = if old.is_some() && new.is_some() { Takes::Nothing } else { Takes::Images };
-        let was = old.map(|speaker| speaker.summary(None));
-        let becomes = new.map(|speaker| speaker.summary(old));
+        let was = old.map(|speaker| summary(speaker, None));
+        let becomes = new.map(|speaker| summary(speaker, old));
         list.push(Place::named("node", &node.name).key("bgp"), was, becomes, takes);
     }
 }
 
-impl Speaker {
-    /// Describes these settings in one line, for a list of changes. Passwords are not shown: the
-    /// line only notes a password that differs from the one in `old`.
-    fn summary(&self, old: Option<&Speaker>) -> String {
-        let peers = self.peers.iter().map(|peer| {
-            let has_new_password = old
-                .iter()
-                .flat_map(|old| &old.peers)
-                .any(|old| old.address == peer.address && old.password != peer.password);
-            let Session { bfd, hold_time, ttl_security, multihop } = peer.session;
-            let settings = [
-                has_new_password.then(|| " with another password".to_owned()),
-                (!bfd).then(|| " without BFD".to_owned()),
-                (hold_time != HOLD_TIME)
-                    .then(|| format!(" with a hold time of {}", Show(hold_time))),
-                ttl_security.then(|| " with TTL security".to_owned()),
-                multihop.map(|hops| format!(" with multihop {hops}")),
-            ];
-            format!(
-                ", {} in AS {}{}",
-                peer.address,
-                peer.asn,
-                settings.into_iter().flatten().collect::<String>()
-            )
-        });
-        format!("AS {}, BFD {}{}", self.asn, Show(self.bfd), peers.collect::<String>())
-    }
+/// Describes a node's settings in one line, for a list of changes. Passwords are not shown: the
+/// line only notes a password that differs from the one in `old`.
+fn summary(speaker: &Speaker, old: Option<&Speaker>) -> String {
+    let peers = speaker.peers.iter().map(|peer| {
+        let has_new_password = old
+            .iter()
+            .flat_map(|old| &old.peers)
+            .any(|old| old.address == peer.address && old.password != peer.password);
+        let Session { bfd, hold_time, ttl_security, multihop } = peer.session;
+        let settings = [
+            has_new_password.then(|| " with another password".to_owned()),
+            (!bfd).then(|| " without BFD".to_owned()),
+            (hold_time != HOLD_TIME).then(|| format!(" with a hold time of {}", Show(hold_time))),
+            ttl_security.then(|| " with TTL security".to_owned()),
+            multihop.map(|hops| format!(" with multihop {hops}")),
+        ];
+        format!(
+            ", {} in AS {}{}",
+            peer.address,
+            peer.asn,
+            settings.into_iter().flatten().collect::<String>()
+        )
+    });
+    format!("AS {}, BFD {}{}", speaker.asn, Show(speaker.bfd), peers.collect::<String>())
 }

@@ -2,6 +2,7 @@
 
 use kodo_settings::balancer::{Balancer, Forward, Protocol};
 use kodo_settings::filter::{Chain, DATAGRAMS, FORWARDED};
+use kodo_settings::network::DEFAULT_MTU;
 
 use super::condition::{
     Action, Condition, Selection, Side, Tracking, and, any_of, by_version, sockets,
@@ -90,8 +91,8 @@ impl Rules<'_> {
     pub(super) fn clamp_mss_of_balancers(&mut self) {
         let Some(mss) = self.filter.clamp_mss else { return };
         let mtus =
-            Cluster::ports(self.node, NicRole::Lan).map(|(_, nic)| nic.mtu.unwrap_or(Nic::MTU));
-        let mtu = mtus.min().unwrap_or(Nic::MTU);
+            Cluster::ports(self.node, NicRole::Lan).map(|(_, nic)| nic.mtu.unwrap_or(DEFAULT_MTU));
+        let mtu = mtus.min().unwrap_or(DEFAULT_MTU);
         for (is_ipv4, headers) in [(true, 40), (false, 60)] {
             let addresses = self.cluster.balancers.iter().map(|balancer| balancer.address);
             let to: Vec<_> = addresses

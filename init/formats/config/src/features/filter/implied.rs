@@ -7,7 +7,6 @@ use kodo_settings::service::ProbeKind;
 
 use crate::cluster::filter::{Ports, Traffic};
 use crate::cluster::{Cluster, FenceKind, Filter, Network, Node};
-use crate::features::proxy::acme;
 
 /// Something on the nodes that other hosts connect to.
 pub(super) struct Listener {
@@ -62,7 +61,11 @@ pub(super) fn listeners(
         };
         add(line, format!("proxy {}", proxy.name), at(proxy.port));
         if !proxy.acme.is_empty() {
-            add(line, format!("ACME challenges of {}", proxy.name), at(acme::CHALLENGES));
+            add(
+                line,
+                format!("ACME challenges of {}", proxy.name),
+                at(kodo_settings::haproxy::CHALLENGES),
+            );
         }
     }
     // Clients must not get around a proxy.

@@ -11,7 +11,7 @@ use super::condition::{Action, Condition, Side, and, any_of, sockets};
 use super::implied;
 use super::rules::{EPHEMERAL, Rules};
 use crate::cluster::filter::{IpProtocol, Nat, Ports};
-use crate::features::balancer;
+use kodo_settings::balancer;
 
 /// The balancers' connection table.
 const IPVS: Ports = Ports(8848, 8850);

@@ -8,6 +8,7 @@ use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use kodo_config_derive::Documented;
 use kodo_settings::Secret;
 use kodo_settings::acme::{Account, Authority, CERTIFICATES, PORT};
+use kodo_settings::haproxy::CHALLENGES;
 use serde::Deserialize;
 use toml::Spanned;
 
@@ -40,8 +41,6 @@ const PRIVATE: [&str; 11] = [
     "test",
 ];
 const CONTACTS: usize = 4;
-/// The port of HTTP-01 challenges (RFC 8555, 8.3).
-pub const CHALLENGES: u16 = 80;
 
 /// The certificate authority for [ACME](../operate/certificates.md#certificates-by-acme).
 ///

@@ -1,11 +1,9 @@
 //! The differences between the proxies and the `[acme]` tables of two files.
 
-use crate::cluster::Cluster;
 use crate::cluster::identity::spec_hash;
-use crate::cluster::proxy::Affinity;
-use crate::cluster::{Backend, Proxy, ProxyRoute};
-use crate::shared::changes::List;
-use crate::shared::changes::{Named, Place, Row, Takes, each, or_none, time, word};
+use crate::cluster::{Backend, Cluster, Proxy, ProxyRoute};
+use crate::shared::changes::{List, Named, Place, Row, Takes, each, or_none, time, word};
+use kodo_settings::proxy::Affinity;
 
 /// Adds the differences in `[[proxy]]` and `[acme]` to `list`.
 pub(crate) fn compare(list: &mut List, both @ [old, new]: [&Cluster; 2]) {

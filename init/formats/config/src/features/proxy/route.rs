@@ -10,7 +10,7 @@ use serde::Deserialize;
 use toml::Spanned;
 
 use super::{LIST, TCP_TIMEOUT, duration, headers, refuse_http, text, token};
-use crate::cluster::proxy::{Affinity, Headers, ProxyVersion, Schedule};
+use crate::cluster::proxy::Headers;
 use crate::cluster::{Backend, Cluster, Failover, Member, NicRole, ProxyRoute};
 use crate::diagnostic::Sink;
 use crate::features::balancer::check;
@@ -18,7 +18,9 @@ use crate::shared::check::{suggest, take, value};
 use crate::shared::entry::Entry;
 use crate::shared::http::host_name;
 use crate::shared::lists::{Unique, too_many};
+use crate::shared::schema::{Form, key_types};
 use crate::shared::value::{Choice, Name, Parse as _, Parsed, Text};
+use kodo_settings::proxy::{Affinity, ProxyVersion, Schedule};
 
 /// HAProxy's highest weight.
 const WEIGHT: u16 = 256;
@@ -97,6 +99,8 @@ enum Hosts {
     One(String),
     List(Vec<String>),
 }
+
+key_types!(Hosts => [Form::String, Form::Strings]);
 
 /// A server of the preceding route.
 ///

@@ -7,7 +7,6 @@ use kodo_settings::service::{Bounds, ProbeKind, Signal};
 use toml::Spanned;
 
 use super::Tables;
-use super::haproxy::{CONFIGURATION, DIRECTORY};
 use crate::cluster::service::BUSY_TIMEOUT;
 use crate::cluster::{Member, Origin, Probe, Root, Seccomp, Service, ServiceKind};
 use crate::diagnostic::Sink;
@@ -17,6 +16,7 @@ use crate::shared::entry::Entry;
 use crate::shared::lists::too_many;
 use crate::shared::resources::Resources;
 use crate::shared::value::{NAME_MAX, Name, Parsed, Text};
+use kodo_settings::haproxy::{CONFIGURATION, DIRECTORY};
 
 /// The first such service is checked on this port, and shares its affinity on the next one. Each
 /// further service has the next two.

@@ -7,6 +7,7 @@ use toml::Spanned;
 
 use crate::diagnostic::Sink;
 use crate::shared::place::Place;
+use crate::shared::schema::{Form, key_types};
 use crate::shared::value::Parse as _;
 
 #[derive(Clone, Debug, Deserialize)]
@@ -18,6 +19,8 @@ pub(super) enum Files {
     Directory(String),
     Places(BTreeMap<String, String>),
 }
+
+key_types!(Files => [Form::String, Form::Map]);
 
 /// Validates `files`. Returns the source directory, and a map from paths in the root to their
 /// sources. For a string the map is empty; for a table the directory is `.`.

@@ -8,7 +8,6 @@ use kodo_settings::time::Show;
 use serde::Deserialize;
 use toml::Spanned;
 
-pub use super::schedule::Schedule;
 use crate::cluster::{Group, Job, Member};
 use crate::diagnostic::Sink;
 use crate::shared::check::{at_least, take};
@@ -17,6 +16,7 @@ use crate::shared::lists::{Unique, too_many};
 use crate::shared::resources::Resources;
 use crate::shared::secrets::{FileKind, Loader, TIME_ZONE};
 use crate::shared::value::{Name, Text};
+use kodo_settings::schedule::Schedule;
 
 /// The maximum number of jobs of one service.
 const JOBS: usize = 32;

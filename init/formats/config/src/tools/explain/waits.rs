@@ -1,12 +1,13 @@
 //! How long clients wait after each kind of failure.
 
 use kodo_engine::config::Failback;
+use kodo_settings::network::BOND_MONITOR;
 use kodo_settings::time::Show;
 
 use super::bounds::{Bounds, kinds};
 use super::page::{Page, ms};
 use super::routed;
-use crate::cluster::{Bond, Cluster, Group, Member, Nic, Service, SplitBrain};
+use crate::cluster::{Cluster, Group, Member, Nic, Service, SplitBrain};
 
 /// Explains every failure of a single machine or cable.
 pub(super) fn failures(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
@@ -151,7 +152,7 @@ fn explain_unreachable_servers(page: &mut Page, cluster: &Cluster) {
 
 /// The waits that bonds and many addresses add.
 fn networks(page: &mut Page, cluster: &Cluster, patience: core::time::Duration) {
-    let monitor = Bond::MONITOR;
+    let monitor = BOND_MONITOR;
     if cluster.nodes.iter().flat_map(|node| &node.nics).any(|nic| nic.bond.is_some()) {
         let text = "The bond uses its other members, and nothing fails over. An 802.3ad member \
              that is silent with its carrier up is dropped only after 3s.";

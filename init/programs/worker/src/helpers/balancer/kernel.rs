@@ -1,8 +1,7 @@
 //! The kernel's modules and settings for balancers.
 
-use kodo_config::cluster::Balancer;
-use kodo_config::ipvs::{ftp_ports, modules};
 use kodo_processes::sizes::Sizes;
+use kodo_settings::balancer::{Balancer, ftp_ports, modules};
 use kodo_sys::Result;
 use kodo_sys::ipvs::BUFFER;
 

@@ -5,7 +5,7 @@ use std::fs::File;
 use std::io::{BufRead as _, BufReader, Lines};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr};
 
-use kodo_config::cluster::Balancer;
+use kodo_settings::balancer::Balancer;
 use kodo_sys::Result;
 
 use super::rules::{self, TCP, UDP};

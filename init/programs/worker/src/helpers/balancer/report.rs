@@ -5,7 +5,6 @@ use std::os::fd::AsFd as _;
 use std::time::Duration;
 
 use kodo_api::{Limit, LimitKind};
-use kodo_config::cluster::{Mac, Protocol};
 use kodo_node::fact::{Class, EventKind};
 use kodo_node::io::Unserved;
 use kodo_node::status::{Name, name};
@@ -13,6 +12,8 @@ use kodo_processes::admin::{Balancing, FromNode};
 use kodo_processes::balancer::FromBalancer;
 use kodo_processes::checker::target;
 use kodo_processes::sizes::Sizes;
+use kodo_settings::balancer::Protocol;
+use kodo_settings::network::Mac;
 use kodo_sys::netlink::Route;
 use kodo_sys::{Result, inventory};
 
@@ -44,7 +45,7 @@ impl Helper {
                 name: balancer.name.clone(),
                 proxy: false,
                 address: balancer.listens(),
-                method: kodo_config::ipvs::method(balancer),
+                method: kodo_settings::balancer::method(balancer),
                 group: balancer.group.clone(),
                 servers: servers.into_iter().map(counted).collect(),
             });

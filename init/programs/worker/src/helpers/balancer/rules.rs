@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::net::SocketAddr;
 
 use kodo_api::{Server, ServerState};
-use kodo_config::cluster::{Balancer, Endpoint, Forward, Protocol};
 use kodo_processes::checker::{Failure, Target, target};
+use kodo_settings::balancer::{Balancer, Endpoint, Forward, Protocol};
 use kodo_sys::ipvs::{Destination, Ipvs, Match, Method, Service};
 use kodo_sys::{Result, nftables};
 

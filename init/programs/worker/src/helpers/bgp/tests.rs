@@ -4,9 +4,9 @@
 use std::process::{Child, Command, Stdio};
 use std::time::Instant;
 
-use kodo_config::bgp::bird::configuration;
-use kodo_config::cluster::{Announcement, Community, Peer, Session};
+use kodo_generators::bird::configuration;
 use kodo_node::trial::Evidence;
+use kodo_settings::bgp::{Announcement, Community, Peer, Session};
 
 use super::*;
 use crate::namespaces::{self, Namespace};

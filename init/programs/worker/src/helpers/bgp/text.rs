@@ -1,8 +1,8 @@
 //! Parses BIRD's tables of sessions.
 
 use kodo_api::Peering;
-use kodo_config::bgp::bird::name;
-use kodo_config::cluster::{Peer, Speaker};
+use kodo_generators::bird::name;
+use kodo_settings::bgp::{Peer, Speaker};
 
 /// Returns the remaining columns of the first row whose first column is `key`, or none if there is
 /// no such row.

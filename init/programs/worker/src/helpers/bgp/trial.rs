@@ -5,8 +5,8 @@
 use std::net::IpAddr;
 
 use kodo_api::Peering;
-use kodo_config::cluster::Speaker;
 use kodo_node::trial::Evidence;
+use kodo_settings::bgp::Speaker;
 
 pub(super) struct Trial {
     pub(super) staged: Speaker,

@@ -11,9 +11,9 @@ use std::io::{Error, ErrorKind};
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
-use kodo_config::files::{Id, Listing};
-use kodo_config::secrets::{hex, sha256};
 use kodo_node::io::ServiceId;
+use kodo_sealed::cipher::{hex, sha256};
+use kodo_sealed::files::{Id, Listing};
 use kodo_sys::Result;
 use kodo_sys::beneath::Beneath;
 use serde::{Deserialize, Serialize};

@@ -10,8 +10,8 @@ use std::os::unix::fs::{FileExt as _, PermissionsExt as _};
 use std::path::{Path, PathBuf};
 use std::time::{Duration, UNIX_EPOCH};
 
-use kodo_config::files::{Entry, Id, IdHasher, modified};
-use kodo_config::secrets::hex;
+use kodo_sealed::cipher::hex;
+use kodo_sealed::files::{Entry, Id, IdHasher, modified};
 use kodo_sealed::transfer::{Extent, Range};
 use kodo_sys::Result;
 

@@ -6,17 +6,18 @@ mod roots;
 use std::fs;
 use std::time::Duration;
 
-use kodo_config::files::File as Content;
 use kodo_node::io::{ServiceId, Token};
 use kodo_processes::channel::memory::share;
 use kodo_processes::files::{Candidate, Passed};
 use kodo_processes::svc::{CheckSetup, ServiceSetup};
+use kodo_sealed::files::File as Content;
 use kodo_sealed::transfer::{Range, Trial};
 use kodo_sys::seqpacket;
 
 use super::plan::Delivery;
 use super::*;
-use crate::helpers::state_partition::record::{Record, tests::partition};
+use crate::helpers::state_partition::record::Record;
+use crate::helpers::state_partition::record::tests::partition;
 
 const WEB: ServiceId = ServiceId(0);
 

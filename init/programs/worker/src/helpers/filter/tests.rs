@@ -78,7 +78,7 @@ impl Site {
         let rules = self.load(tables).rules;
         let began = std::time::Instant::now();
         send();
-        let names = script::counters(&rules);
+        let names = nftables::counters(&rules);
         loop {
             let counts = self.node.enter(read_counters).unwrap();
             if rules
@@ -129,8 +129,8 @@ fn nftables_accepts_the_rules() {
         node.nft(&text);
     }
     let mut counters = 0;
-    node.enter(|| nftables::counters(TICK, |_, _| counters += 1)).unwrap();
-    assert_eq!(counters, rules.len() + script::DROPPED.len());
+    node.enter(|| kodo_sys::nftables::counters(TICK, |_, _| counters += 1)).unwrap();
+    assert_eq!(counters, rules.len() + nftables::DROPPED.len());
 }
 
 #[test]
@@ -315,9 +315,9 @@ fn answers_of_name_servers_reach_any_port_and_errors_of_real_servers_their_clien
 fn drops_are_sampled_and_their_counters_survive_other_rules() {
     let Some(site @ Site { node, outside, .. }) = &Site::new(FORWARD) else { return };
     let rules = site.load(FORWARD).rules;
-    let group = node.enter(|| nflog::Group::bind(script::LOG_GROUP, TICK)).unwrap();
+    let group = node.enter(|| nflog::Group::bind(nftables::LOG_GROUP, TICK)).unwrap();
     let deciding = rules.iter().position(|rule| rule.reason == "all else").unwrap();
-    let name = &script::counters(&rules)[deciding];
+    let name = &nftables::counters(&rules)[deciding];
     let client = socket(outside, "0.0.0.0:9");
     let began = std::time::Instant::now();
     let mut logged = Vec::new();
@@ -337,6 +337,6 @@ fn drops_are_sampled_and_their_counters_survive_other_rules() {
     let new = cluster.ruleset(&cluster.nodes[0]).unwrap().rules;
     node.nft(&script_with_counts(&new, &before));
     let after = node.enter(read_counters).unwrap();
-    assert_eq!((after[name], after[script::DROPPED[0]]), (before[name], before[name]));
+    assert_eq!((after[name], after[nftables::DROPPED[0]]), (before[name], before[name]));
     assert_eq!(after.len(), before.len() + 1);
 }

@@ -6,8 +6,8 @@
 
 use std::net::IpAddr;
 
-use kodo_config::cluster::Cidr;
 use kodo_processes::net::Prefixed;
+use kodo_settings::network::Cidr;
 use kodo_sys::netlink::{CREATE, REPLACE, Request, Route};
 use kodo_sys::{Result, neighbour};
 use netlink_bindings::traits::{NetlinkRequest, Protocol};

@@ -2,8 +2,8 @@
 
 use std::io::ErrorKind;
 
-use kodo_config::cluster::{Bond, Nic};
 use kodo_processes::net::{PortSetup, WireSetup};
+use kodo_settings::network::{BOND_MONITOR, DEFAULT_MTU};
 use kodo_sys::inventory::Link;
 use kodo_sys::netlink::{CREATE, Route};
 use kodo_sys::{Result, link};
@@ -29,7 +29,7 @@ pub(super) fn attach(route: &mut Route, nic: u32, wire: &WireSetup) -> Result<Op
                 load("bonding")?;
                 let mac = setup.mac.unwrap_or(nic.mac);
                 let bond =
-                    link::bond(&setup.name, mac, setup.lacp, setup.hashes_ports, Bond::MONITOR);
+                    link::bond(&setup.name, mac, setup.lacp, setup.hashes_ports, BOND_MONITOR);
                 route.request(link::SET, CREATE, &bond)?;
             }
             let bond = link(route, &link::named(&setup.name))?;
@@ -43,7 +43,7 @@ pub(super) fn attach(route: &mut Route, nic: u32, wire: &WireSetup) -> Result<Op
         }
     };
     let index = lower.state.index;
-    let mtu = wire.ports.iter().map(|port| port.mtu).max().unwrap_or(Nic::MTU);
+    let mtu = wire.ports.iter().map(|port| port.mtu).max().unwrap_or(DEFAULT_MTU);
     if u32::from(mtu) != lower.mtu {
         let named = |error| std::io::Error::other(format!("MTU {mtu}: {error}"));
         route.request(link::SET, 0, &link::mtu(index, mtu)).map_err(named)?;

@@ -7,8 +7,8 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
-use kodo_config::secrets::{hex, sha256};
 use kodo_processes::proxy::{Instance, Wish};
+use kodo_sealed::cipher::{hex, sha256};
 use kodo_settings::haproxy::{LIVE, LOCAL_CONFIGURATION, LocalState, STATISTICS};
 use kodo_sys::Result;
 

@@ -220,7 +220,7 @@ fn is_out(server: Row<'_>) -> bool {
     server.is_down() || server.get("status").starts_with("MAINT")
 }
 
-/// Parses the name of a server in HAProxy. The inverse of [`kodo_config::haproxy::server_name`].
+/// Parses the name of a server in HAProxy. The inverse of [`kodo_generators::haproxy::server_name`].
 fn address(name: &str) -> Option<SocketAddr> {
     let (address, port) = name.rsplit_once(':')?;
     Some(SocketAddr::new(address.parse().ok()?, port.parse().ok()?))

@@ -8,9 +8,9 @@ use std::fs::{self, File};
 use std::io::{Read, Seek, SeekFrom};
 use std::path::{Path, PathBuf};
 
-use kodo_config::cluster::Bounds;
 use kodo_processes::Process;
 use kodo_processes::spec::Share;
+use kodo_settings::service::Bounds;
 use kodo_sys::{Result, processors};
 
 use super::share::Supply;

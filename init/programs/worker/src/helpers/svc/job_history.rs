@@ -1,9 +1,9 @@
 //! Decides from the record of a job with a `max_age` when it is made up, and when it is overdue.
 //! Times are seconds since the Unix epoch.
 
-use kodo_config::Schedule;
-use kodo_config::cluster::Job;
 use kodo_processes::svc::JobRecord;
+use kodo_settings::schedule::Schedule;
+use kodo_settings::service::Job;
 
 /// A record that is this far in the future was written with a wrong clock.
 const WRONG_CLOCK: u64 = 3 * 3600;

@@ -13,13 +13,13 @@ use std::os::fd::AsFd as _;
 use std::time::Duration;
 
 use kodo_api::Reason;
-use kodo_config::Schedule;
-use kodo_config::cluster::Job;
 use kodo_node::Presence;
 use kodo_node::fact::Class;
 use kodo_node::io::ServiceId;
 use kodo_processes::admin::FromNode;
 use kodo_processes::svc::{FromSvc, JobRecord, JobRecords, ServiceSetup, failure_mark};
+use kodo_settings::schedule::Schedule;
+use kodo_settings::service::Job;
 use kodo_settings::time::Show;
 use kodo_sys::{Result, clock, time_of_day};
 

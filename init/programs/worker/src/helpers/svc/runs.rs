@@ -9,14 +9,13 @@ use std::collections::BTreeMap;
 use std::os::fd::{AsFd as _, OwnedFd};
 use std::time::Duration;
 
-use kodo_config::cluster::Job;
 use kodo_node::Presence;
 use kodo_node::fact::{Class, EventKind, Level};
 use kodo_node::io::{Exit, ServiceId};
 use kodo_processes::channel::Link;
 use kodo_processes::spawn::give;
 use kodo_processes::svc::{FromSvc, RunEvent, RunOrder, ServiceSetup};
-use kodo_settings::service::LAST_SUCCESS;
+use kodo_settings::service::{Job, LAST_SUCCESS};
 use kodo_sys::poll::Interest;
 use kodo_sys::process::{self, Child, Give, Send};
 use kodo_sys::{Result, clock, time_of_day};

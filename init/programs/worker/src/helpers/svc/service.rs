@@ -11,7 +11,6 @@ use std::os::fd::{AsFd, BorrowedFd, OwnedFd};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kodo_config::cluster::{self as config, Agent, Signal};
 use kodo_engine::surface::Reason;
 use kodo_node::Presence;
 use kodo_node::io::{ActError, Action, ProbeError, Token};
@@ -19,6 +18,7 @@ use kodo_processes::channel::CHANNEL;
 use kodo_processes::spawn::{filter, privileged};
 use kodo_processes::svc::{Readiness, RootSetup, ServiceSetup};
 use kodo_settings::backup::{MOUNT, PROGRAM};
+use kodo_settings::service::{AGENT_RUNNER, STARTER, Signal};
 use kodo_sys::Result;
 use kodo_sys::confine::{Confinement, Files, Identity};
 use kodo_sys::process::{self, Give, Send, Spawn};
@@ -260,8 +260,8 @@ impl Service {
     ) -> Result<process::Child> {
         let started = crate::start::arguments(false, &[], command);
         let program = match command.first() {
-            Some(first) if first == Agent::RUNNER => (Agent::RUNNER, command),
-            _ => (config::Root::STARTER, &started[..]),
+            Some(first) if first == AGENT_RUNNER => (AGENT_RUNNER, command),
+            _ => (STARTER, &started[..]),
         };
         self.run(setup, program, variables, descriptors, cgroup, None)
     }
@@ -289,7 +289,7 @@ impl Service {
             None => environment.push("PATH=/".to_owned()),
         }
         let mut directory = root.map_or("/", |root| &root.work);
-        if program == config::Root::STARTER && root.is_some_and(|root| root.works_on_volume) {
+        if program == STARTER && root.is_some_and(|root| root.works_on_volume) {
             environment.push(format!("{}={directory}", crate::start::DIRECTORY));
             directory = "/";
         }
@@ -310,7 +310,7 @@ impl Service {
             shared: root.shared_memory.unwrap_or_else(|| {
                 shared_memory(setup.bounds.memory.unwrap_or_else(kodo_sys::memory::total))
             }),
-            own_program: [Agent::RUNNER, config::Root::STARTER]
+            own_program: [AGENT_RUNNER, STARTER]
                 .into_iter()
                 .find(|own| program == *own)
                 .map(PathBuf::from),

@@ -4,7 +4,7 @@
 
 use std::fmt;
 
-use kodo_config::cluster::Bounds;
+use kodo_settings::service::Bounds;
 
 const MB: u64 = 1 << 20;
 /// The least share. A node with less memory is too small, and a smaller share would not help.

@@ -5,12 +5,12 @@ use std::io::ErrorKind::BrokenPipe;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
-use kodo_config::cluster::{Bounds, Signal};
 use kodo_config::start::Identity;
 use kodo_engine::surface::Reason;
 use kodo_node::io::{ActError, Action, Exit, ProbeError, ServiceId, Token};
 use kodo_processes::channel::Link;
 use kodo_processes::svc::{FromSvc, Readiness, ServiceSetup, ToSvc};
+use kodo_settings::service::{Bounds, Signal};
 use kodo_sys::port_guard::{Port, Restrictions, Use};
 use kodo_sys::seqpacket;
 

@@ -4,8 +4,8 @@ use std::os::unix::fs::{MetadataExt as _, PermissionsExt};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use kodo_config::cluster::FileSystem;
 use kodo_node::fact::Class;
+use kodo_settings::volume::FileSystem;
 use kodo_sys::clock;
 use kodo_sys::mount::{self, Guard};
 

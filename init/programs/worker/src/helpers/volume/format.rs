@@ -11,7 +11,7 @@
 
 use std::path::Path;
 
-use kodo_config::cluster::FileSystem;
+use kodo_settings::volume::FileSystem;
 use kodo_sys::Result;
 use kodo_sys::disk::{Disk, PAGE, Page};
 

@@ -116,7 +116,7 @@ fn newest(bytes: &mut Vec<u8>) -> Option<Vec<u8>> {
 
 #[cfg(test)]
 mod tests {
-    use kodo_config::cluster::FileSystem;
+    use kodo_settings::volume::FileSystem;
 
     use super::*;
     use crate::helpers::volume::format::tests::Image;

@@ -11,9 +11,9 @@ use std::sync::atomic::Ordering;
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
-use kodo_config::cluster::FileSystem;
 use kodo_node::fact::Class;
 use kodo_settings::disks::{Progress, Refusal, Step};
+use kodo_settings::volume::FileSystem;
 use kodo_sys::disk::{self, Disk};
 use kodo_sys::{clock, mount};
 

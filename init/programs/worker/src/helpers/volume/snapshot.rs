@@ -11,8 +11,8 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use kodo_api::Bytes;
-use kodo_config::cluster::FileSystem;
 use kodo_node::fact::Class;
+use kodo_settings::volume::FileSystem;
 use kodo_sys::extents::{self, Borrowed};
 use kodo_sys::mapper::{self, Device, SECTOR, Target};
 use kodo_sys::{clock, disk, memory, mount};

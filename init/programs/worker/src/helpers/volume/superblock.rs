@@ -4,7 +4,7 @@
 //! `struct xfs_dsb` in `fs/xfs/libxfs/xfs_format.h`. Only fields that are written when the file
 //! system is created are followed, so the result is the same during writes and after a crash.
 
-use kodo_config::cluster::FileSystem;
+use kodo_settings::volume::FileSystem;
 use kodo_sys::Result;
 use kodo_sys::disk::{Disk, PAGE, Page};
 

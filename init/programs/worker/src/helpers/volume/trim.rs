@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::Duration;
 
 use kodo_api::Bytes;
-use kodo_config::cluster::FileSystem;
 use kodo_node::fact::Class;
+use kodo_settings::volume::FileSystem;
 use kodo_sys::disk::PAGE;
 use kodo_sys::{Result, clock};
 

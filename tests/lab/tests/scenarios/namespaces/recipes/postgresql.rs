@@ -2,8 +2,8 @@
 
 use std::process::{Command, Stdio};
 
-use kodo_config::cluster::Agent;
 use kodo_image::root::Built;
+use kodo_settings::service::AGENT_RUNNER;
 
 use super::PASSWORD;
 use super::node::{Node, example, wait_for};
@@ -80,7 +80,7 @@ impl Pair {
                 std::fs::write(settings, text.replace("'*'", &format!("'{host}'")))
                     .expect("a file");
                 let crm_master = "#!/bin/sh\necho \"$2\" > /run/postgresql/score\n";
-                std::fs::write(root.join(&Agent::RUNNER[1..]), crm_master).expect("a file");
+                std::fs::write(root.join(&AGENT_RUNNER[1..]), crm_master).expect("a file");
             })
         }));
         assert_eq!(pair.agent(0, "promote"), "0");

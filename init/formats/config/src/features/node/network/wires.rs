@@ -1,10 +1,11 @@
 //! The ports of one node that share a NIC or bond: a VLAN trunk.
 
 use kodo_node::limits;
+use kodo_settings::network::DEFAULT_MTU;
 use toml::Spanned;
 
 use super::nic::Nic;
-use crate::cluster::{self, NicRole, Transport};
+use crate::cluster::{NicRole, Transport};
 use crate::diagnostic::Sink;
 use crate::shared::lists::too_many;
 
@@ -38,7 +39,7 @@ pub(crate) fn settle(sink: &mut Sink<'_>, nics: &mut [Nic]) {
         let span = nic.span.clone();
         nics[at].heartbeat.get_or_insert(Spanned::new(span, default));
     }
-    let mtu = |nic: &Nic| nic.mtu.as_ref().map_or(cluster::Nic::MTU, |mtu| *mtu.get_ref());
+    let mtu = |nic: &Nic| nic.mtu.as_ref().map_or(DEFAULT_MTU, |mtu| *mtu.get_ref());
     for untagged in nics.iter().filter(|nic| nic.vlan.is_none()) {
         let mut tagged = nics.iter().filter(|nic| nic.vlan.is_some() && nic.shares_wire(untagged));
         if let Some(larger) = tagged.find(|nic| mtu(nic) > mtu(untagged)) {

@@ -54,7 +54,7 @@ fn explanations_agree_with_nftables() {
     }
     let cluster = namespaces::gateway(TABLES);
     let rules = site.load(TABLES).rules;
-    let names = script::counters(&rules);
+    let names = nftables::counters(&rules);
     let measure = || {
         let counts = node.enter(read_counters).unwrap();
         rules

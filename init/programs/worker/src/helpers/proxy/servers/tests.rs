@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU8, Ordering};
 use std::time::Instant;
 
-use kodo_config::{Cluster, haproxy};
+use kodo_config::Cluster;
+use kodo_generators::haproxy;
 use kodo_processes::proxy::Wish;
 use kodo_settings::haproxy::{LOCAL, LOCAL_CONFIGURATION};
 
@@ -76,9 +77,13 @@ server = [{{ address = "10.9.9.1:3306" }}, {{ address = "10.9.9.2:3306", backup 
         let home = tempfile::tempdir().unwrap();
         let failing = Arc::<AtomicU8>::default();
         (1..=3).for_each(|number| serve(number, Arc::clone(&failing)));
-        let mut generated = haproxy::configuration(&cluster, service)
-            .replace(LOCAL, ".")
-            .replace("192.168.0.", "127.0.2.");
+        let mut generated = haproxy::configuration(
+            &cluster.proxies_of(service).collect::<Vec<_>>(),
+            service.port,
+            &cluster.proxy_peers(),
+        )
+        .replace(LOCAL, ".")
+        .replace("192.168.0.", "127.0.2.");
         for (number, server) in (1..).zip(&instance.servers) {
             let written = endpoint(&format!("10.9.9.{number}:3306")).unwrap();
             let [from, to] = [written, *server].map(kodo_settings::haproxy::drain_variable);

@@ -122,7 +122,7 @@ impl Mirror {
 
 #[cfg(test)]
 mod tests {
-    use kodo_config::cluster::FileSystem;
+    use kodo_settings::volume::FileSystem;
 
     use super::*;
     use crate::helpers::volume::disk::tests::{ALONE, IN_SYNC, add_metadata};

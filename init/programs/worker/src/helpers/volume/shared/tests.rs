@@ -2,7 +2,7 @@
 
 use std::cell::RefCell;
 
-use kodo_config::cluster::{FileSystem, Partition};
+use kodo_settings::volume::{FileSystem, Partition};
 
 use super::*;
 

@@ -3,7 +3,7 @@
 use core::fmt::Write as _;
 use core::net::IpAddr;
 
-use crate::cluster::{Community, Peer, Session, Speaker};
+use kodo_settings::bgp::{Community, Peer, Session, Speaker};
 
 pub use kodo_node::io::Preference;
 

@@ -99,7 +99,7 @@ impl Schedule {
 
     /// The longest time between two runs, in four years. The times within each day are the same, so
     /// two days show those.
-    pub(crate) fn longest_interval(&self) -> Duration {
+    pub fn longest_interval(&self) -> Duration {
         const DAY: u64 = 24 * 3600;
         let first = self.next_after(0).unwrap_or(0);
         let runs = core::iter::successors(Some(first), |run| self.next_after(*run));
@@ -116,7 +116,7 @@ impl Schedule {
     }
 
     /// Every combination of day, month and weekday occurs within 28 years.
-    pub(super) fn is_ever_due(&self) -> bool {
+    pub fn is_ever_due(&self) -> bool {
         let pattern = &self.cron.pattern;
         DateTime::UNIX_EPOCH.date_naive().iter_days().take(28 * 366).any(|day| {
             let weekday = Weekday::from_days_from_sunday(day.weekday().num_days_from_sunday());
