@@ -86,7 +86,7 @@ fn example() -> String {
 }
 
 fn cluster(text: &str) -> Cluster {
-    Cluster::parse("old.toml", text, &|_, _| Err("none".to_owned())).unwrap()
+    Cluster::parse("old.toml", text, &kodo_config::no_files).unwrap()
 }
 
 impl Node {

@@ -302,7 +302,7 @@ mod tests {
     fn search(settings: &str, path: &str, content: &str) -> Option<Finding> {
         let text =
             crate::EXAMPLE.replace("kind = \"builtin\"", &format!("files = \"site\"\n{settings}"));
-        let cluster = Cluster::parse("web.toml", &text, &|_, _| Err(String::new())).unwrap();
+        let cluster = Cluster::parse("web.toml", &text, &kodo_config::no_files).unwrap();
         let service = &cluster.services[0];
         let content = content.replace("CLUSTER", &hex(&cluster.keys[0].0).to_uppercase());
         let secrets = Secrets::of(&cluster, service, Path::new("/nonexistent"));

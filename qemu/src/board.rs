@@ -53,7 +53,21 @@ pub(crate) struct Snapshot {
     pub(crate) url: Option<String>,
     pub(crate) rows: Vec<Row>,
     /// The lines under the nodes' table: VIPs, client, faults.
-    pub(crate) remarks: Vec<String>,
+    pub(crate) remarks: Vec<(Condition, String)>,
+}
+
+/// What a line of the overview means for the cluster.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Condition {
+    Good,
+    Faulty,
+    Failed,
+}
+
+impl Condition {
+    fn of(is_served: bool) -> Condition {
+        if is_served { Condition::Good } else { Condition::Failed }
+    }
 }
 
 impl Board {
@@ -118,27 +132,32 @@ impl Drop for Board {
     }
 }
 
-fn remarks(lab: &Lab) -> Vec<String> {
+fn remarks(lab: &Lab) -> Vec<(Condition, String)> {
     let wire = lab.wire();
     let mut lines = Vec::new();
     lines.extend(owners(&wire.owners()));
     let client = lab.client();
-    lines.extend(client.port().map(|_| answers(&client, lab.now())));
+    lines.extend(
+        client
+            .port()
+            .map(|_| (Condition::of(client.answering().is_some()), answers(&client, lab.now()))),
+    );
     for (direction, node) in client.forwarders() {
-        lines.push(format!("forwarding {direction}: {}", node.as_deref().unwrap_or("nobody")));
+        let line = format!("forwarding {direction}: {}", node.as_deref().unwrap_or("nobody"));
+        lines.push((Condition::of(node.is_some()), line));
     }
     let mut faults: Vec<String> = wire.cables().iter().filter_map(fault).collect();
     let parts = Part::words(&wire.parts());
     faults.extend(parts.iter().map(|part| format!("{part} parted")));
     faults.extend(wire.strays());
     if !faults.is_empty() {
-        lines.push(format!("cables: {}", faults.join("; ")));
+        lines.push((Condition::Faulty, format!("cables: {}", faults.join("; "))));
     }
     lines
 }
 
 /// One line for each VIP. Of many, those with the same owners share a line.
-fn owners(vips: &[Ownership]) -> Vec<String> {
+fn owners(vips: &[Ownership]) -> Vec<(Condition, String)> {
     let mut groups: Vec<(&Ownership, usize)> = Vec::new();
     for vip in vips {
         match groups.iter_mut().find(|(first, _)| vips.len() > FEW && first.owners == vip.owners) {
@@ -152,10 +171,11 @@ fn owners(vips: &[Ownership]) -> Vec<String> {
             [one] => one.to_string(),
             several => format!("{} AT ONCE", several.join(" and ")),
         };
-        match more {
+        let line = match more {
             0 => format!("VIP {}: {owners}", first.vip),
             _ => format!("VIP {} and {more} more: {owners}", first.vip),
-        }
+        };
+        (Condition::of(first.owners.len() == 1), line)
     };
     groups.into_iter().map(line).collect()
 }
@@ -273,7 +293,7 @@ impl fmt::Display for Snapshot {
             write!(f, "{:<10} {:<8} {:<9} ", row.node, row.power, row.role)?;
             writeln!(f, "{:<width$} {}", paths(row), row.holds.join(" "))?;
         }
-        for line in &self.remarks {
+        for (_, line) in &self.remarks {
             writeln!(f, "{line}")?;
         }
         for row in &self.rows {
@@ -297,9 +317,10 @@ mod tests {
             Ownership { vip: [10, 0, 0, n].into(), owners, at: LabTime::ZERO }
         };
         let vips: Vec<Ownership> = (1..=200).map(owned).collect();
+        let owners = |vips| owners(vips).into_iter().map(|(_, line)| line).collect::<Vec<_>>();
         assert_eq!(owners(&vips[..2]), ["VIP 10.0.0.1: a", "VIP 10.0.0.2: a"]);
         assert_eq!(
-            owners(&vips),
+            owners(&vips[..]),
             ["VIP 10.0.0.1 and 198 more: a", "VIP 10.0.0.77: a and b AT ONCE"]
         );
     }

@@ -91,7 +91,7 @@ mod tests {
     #[test]
     fn each_address_is_one_server_with_the_ports_of_all_its_balancers() {
         let text = include_str!("../../../image/examples/directors.toml");
-        let cluster = Cluster::parse("", text, &|_, _| Err(String::new())).unwrap();
+        let cluster = Cluster::parse("", text, &kodo_config::no_files).unwrap();
         let mut options = Options { service_ports: Vec::new(), ..Options::default() };
         fit(&mut options, &cluster, "192.168.0.33".parse().ok());
         let addresses: Vec<_> =
@@ -114,7 +114,7 @@ mod tests {
     #[test]
     fn server_of_a_proxy_answers_at_the_port_of_its_health_check() {
         let text = include_str!("../../../image/examples/tcp-proxy.toml");
-        let cluster = Cluster::parse("", text, &|_, _| Err(String::new())).unwrap();
+        let cluster = Cluster::parse("", text, &kodo_config::no_files).unwrap();
         let ports = [(3306, Protocol::Http), (9200, Protocol::Http)];
         assert_eq!(super::servers(&cluster)[0].ports, ports.into());
     }

@@ -5,12 +5,13 @@ use std::time::Duration;
 
 use clap::{Args, Subcommand};
 use kodo_api::{AcmeCertificate, Order, Status};
+use kodo_settings::time::Rounded;
 
 use crate::cluster::client::Client;
 use crate::error::Error;
 use crate::output::table::table;
 use crate::output::terminal::print;
-use crate::output::text::printable;
+use crate::output::text::{minute, printable};
 
 /// Longer than the time that an authority has for one order.
 const PATIENCE: Duration = Duration::from_secs(8 * 60);
@@ -107,15 +108,8 @@ fn now(status: &Status) -> i64 {
 
 /// Formats the time `at` with its distance from `now`. Both are in seconds since 1970.
 fn when(at: i64, now: i64) -> String {
-    let distance = match at.abs_diff(now) {
-        seconds @ ..120 => format!("{seconds} s"),
-        seconds @ ..7200 => format!("{} min", seconds / 60),
-        seconds @ ..172_800 => format!("{} hours", seconds / 3600),
-        seconds => format!("{} days", seconds / 86_400),
-    };
-    let date =
-        time::OffsetDateTime::from_unix_timestamp(at).unwrap_or(time::OffsetDateTime::UNIX_EPOCH);
-    let date = format!("{} {:02}:{:02} UTC", date.date(), date.hour(), date.minute());
+    let distance = Rounded(Duration::from_secs(at.abs_diff(now)));
+    let date = minute(at.try_into().unwrap_or(0));
     if at < now {
         format!("{distance} AGO, at {date}")
     } else {

@@ -19,7 +19,9 @@ use crate::cluster::client::Client;
 use crate::cluster::each::{answers, ask_all, partial_answer_error};
 use crate::error::{Error, Kind};
 use crate::output::terminal::{Progress, agrees, say};
-use crate::output::text::{self, endpoint, printable, span};
+use crate::output::text;
+use crate::output::text::{endpoint, printable};
+use kodo_settings::time::span;
 
 /// Arguments of `kodo connections`.
 #[derive(Debug, Args)]

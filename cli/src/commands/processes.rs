@@ -11,7 +11,8 @@ use crate::cluster::each::on_each;
 use crate::error::Error;
 use crate::output::table::table;
 use crate::output::terminal::print;
-use crate::output::text::{printable, span};
+use crate::output::text::printable;
+use kodo_settings::time::span;
 
 /// The time over which the use of the processors is measured.
 const SAMPLE: Duration = Duration::from_secs(1);

@@ -22,6 +22,7 @@ pub(crate) fn run(image: &Path, directory: &Path) -> Result<(), Error> {
     let load = |secret, path: &str| {
         carried(&files, &keys, secret, path)
             .inspect(|text| _ = found.borrow_mut().insert(path.to_owned(), text.clone()))
+            .map_err(Into::into)
     };
     let is_complete = Cluster::parse(CLUSTER_FILE, &text, &load).is_ok();
     let unwritten =

@@ -387,7 +387,7 @@ mod tests {
         let text = std::fs::read_to_string(file).unwrap();
         // the comparison covers settings that the engine does not see, too
         let other = text.replace("ping = [\"192.168.0.1\"]", "ping = [\"192.168.0.9\"]");
-        let other = Cluster::parse("other", &other, &|_, _| Err(String::new())).unwrap();
+        let other = Cluster::parse("other", &other, &kodo_config::no_files).unwrap();
         let line = <Line as clap::Parser>::try_parse_from(["simulate", file, "--apply", "other"]);
         let load = |path: &Path| match path.to_str() {
             Some("other") => Ok(other.clone()),

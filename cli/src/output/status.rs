@@ -14,8 +14,9 @@ use kodo_api::{
 };
 
 use crate::output::table::table;
-use crate::output::text::{counted, minute, place, printable, span, time_of_day};
+use crate::output::text::{counted, minute, place, printable, time_of_day};
 use crate::output::{balancers, volume};
+use kodo_settings::time::span;
 
 /// The most addresses that a group's row shows.
 const ADDRESSES: usize = 3;

@@ -55,19 +55,6 @@ pub(crate) fn minute(seconds: u64) -> String {
     format!("{time:.16} UTC")
 }
 
-/// A duration in one unit, rounded for reading.
-pub(crate) fn span(ms: u64) -> String {
-    let s = ms / 1000;
-    match s {
-        0 => format!("{ms} ms"),
-        1..10 if ms % 1000 >= 100 => format!("{s}.{} s", ms % 1000 / 100),
-        1..120 => format!("{s} s"),
-        120..7_200 => format!("{} min", s / 60),
-        7_200..172_800 => format!("{} h", s / 3_600),
-        _ => format!("{} days", s / 86_400),
-    }
-}
-
 /// Escapes control characters other than tabs, so that text from a node or a service cannot control
 /// the terminal.
 pub(crate) fn printable(text: &str) -> String {

@@ -74,8 +74,7 @@ fn request(dir: &Path, out: &str, nodes: &[&str]) -> Request {
         packs_quickly: false,
         out: dir.join(out),
         plan: Plan {
-            source: Cluster::parse("", crate::EXAMPLE, &|_, _| Err(String::new()))
-                .expect("accepted"),
+            source: Cluster::parse("", crate::EXAMPLE, &kodo_config::no_files).expect("accepted"),
             path: PathBuf::new(),
             remarks: Vec::new(),
             orders_certificates: false,
@@ -107,7 +106,7 @@ fn service(dir: &Path) -> root::Wanted {
     let text = std::fs::read_to_string(example).expect("example");
     let words = "program = \"run\"\nenvironment = { PASSWORD = \"hidden\" }";
     let text = text.replace("kind = \"builtin\"", words);
-    let cluster = kodo_config::Cluster::parse("web.toml", &text, &|_, _| Err("none".into()));
+    let cluster = kodo_config::Cluster::parse("web.toml", &text, &kodo_config::no_files);
     let cluster = cluster.unwrap_or_else(|items| panic!("{}", items[0]));
 
     write(&dir.join("run"), b"static").expect("program");

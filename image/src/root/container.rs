@@ -148,7 +148,7 @@ mod tests {
             "recipe = \"postgresql-volume\"\ndebian = [\"postgresql-17\"]",
             &format!("oci = 'a.tar'\n{settings}\n#"),
         );
-        let cluster = kodo_config::Cluster::parse("", &text, &|_, _| Err(String::new())).unwrap();
+        let cluster = kodo_config::Cluster::parse("", &text, &kodo_config::no_files).unwrap();
         let run = serde_json::json!({
             "User": user, "StopSignal": "SIGQUIT", "ExposedPorts": {"80/tcp": {}},
             "Volumes": {"/var/lib/app/": {}, "/data": {}, "/tmp": {}},

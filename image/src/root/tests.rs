@@ -52,7 +52,7 @@ fn overlays_win_and_stay_inside() {
 fn service(settings: &str, base: &Path) -> Wanted {
     let text = include_str!("../../examples/mariadb.toml")
         .replace("recipe = \"mariadb-volume\"", &format!("program = \"run\"\n{settings}"));
-    let cluster = Cluster::parse("a.toml", &text, &|_, _| Err("none".into()))
+    let cluster = Cluster::parse("a.toml", &text, &kodo_config::no_files)
         .unwrap_or_else(|items| panic!("{}", items[0]));
     super::wanted(&cluster, base).expect("its files").remove(0)
 }

@@ -98,7 +98,7 @@ impl Site {
     /// The same with another port in the cluster file. HAProxy still needs no privilege.
     pub(crate) fn generate_on_port(&self, port: u16, rest: &str) -> Result<(), String> {
         let text = CLUSTER.replace("8000", &port.to_string()) + rest;
-        let cluster = Cluster::parse("test.toml", &text, &|_, _| Err(String::new()));
+        let cluster = Cluster::parse("test.toml", &text, &kodo_config::no_files);
         let cluster =
             cluster.map_err(|all| all.iter().map(ToString::to_string).collect::<String>())?;
         let files = kodo_image::served::files(&cluster, &cluster.services[0], self.home.path());

@@ -17,7 +17,7 @@ use ratatui::widgets::{Paragraph, Row, Table, Widget, Wrap};
 use ratatui::{DefaultTerminal, Frame, TerminalOptions, Viewport};
 
 use super::editor::{Edit, Editor};
-use crate::board::{Row as NodeRow, Snapshot};
+use crate::board::{Condition, Row as NodeRow, Snapshot};
 use crate::command::help::verbs;
 use crate::command::{Outcome, Session};
 use crate::console::Level;
@@ -31,8 +31,6 @@ const DRAW: Duration = Duration::from_millis(250);
 /// Interval at which keys and events are read.
 const LOOK: Duration = Duration::from_millis(40);
 const PROMPT: &str = "lab> ";
-/// Remarks that contain these words are red.
-const BAD: [&str; 3] = ["AT ONCE", "nobody", "no answer"];
 
 /// The output of a command, or the reason why it failed.
 type Output = Result<String, String>;
@@ -226,13 +224,13 @@ impl Front<'_> {
         let widths = widths.into_iter().chain([Constraint::Min(8)]);
         let rows = Table::new(rows, widths).header(heading);
         frame.render_widget(rows, table);
-        let tone = |line: &str| match line {
-            line if BAD.iter().any(|word| line.contains(word)) => Color::Red,
-            line if line.starts_with("cables") => Color::Yellow,
-            _ => Color::Green,
+        let color = |condition| match condition {
+            Condition::Good => Color::Green,
+            Condition::Faulty => Color::Yellow,
+            Condition::Failed => Color::Red,
         };
         let remarks = snapshot.remarks.iter();
-        let lines = remarks.map(|line| Line::styled(line.as_str(), tone(line)));
+        let lines = remarks.map(|(condition, line)| Line::styled(line.as_str(), color(*condition)));
         frame.render_widget(Paragraph::new(lines.collect::<Vec<_>>()), below);
         let busy = if self.busy > 0 { "… " } else { "" };
         let text = format!("{busy}{PROMPT}{}", self.editor.line.value());

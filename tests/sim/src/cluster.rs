@@ -112,7 +112,7 @@ fn parse(text: &str) -> Cluster {
         "both" => Ok(format!("{KEY}\n{NEW_KEY}\n")),
         "turned" => Ok(format!("{NEW_KEY}\n{KEY}\n")),
         "new" => Ok(format!("{NEW_KEY}\n")),
-        _ => Err("no other files".into()),
+        _ => Err("no other files".to_owned().into()),
     };
     match Cluster::parse("sim.toml", text, &keys) {
         Ok(cluster) => cluster,

@@ -48,11 +48,7 @@ impl Time {
 
 impl fmt::Display for Time {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self.0 {
-            ms if ms % 1_000 != 0 => write!(f, "{ms}ms"),
-            ms if ms % 60_000 != 0 || ms == 60_000 => write!(f, "{}s", ms / 1_000),
-            ms => write!(f, "{}min", ms / 60_000),
-        }
+        kodo_config::time::Show(std::time::Duration::from_millis(self.0)).fmt(f)
     }
 }
 

@@ -1,6 +1,6 @@
 //! Runs the checker on parts of a draft, and removes with a note what it refuses.
 
-use kodo_config::{Cluster, Diagnostic, FileKind, Severity};
+use kodo_config::{Cluster, Diagnostic, FileKind, LoadError, Severity};
 
 use super::network::Network;
 use super::render::render;
@@ -29,7 +29,7 @@ pub(super) fn parse(text: &str) -> Result<Cluster, Vec<Diagnostic>> {
     // The operator writes the password files later.
     let load = |secret, name: &str| match secret {
         FileKind::Password => Ok("placeholder".to_owned()),
-        _ => Err(format!("{name} is not read")),
+        _ => Err(LoadError::Unreadable(format!("{name} is not read"))),
     };
     Cluster::parse("cluster.toml", text, &load)
 }
@@ -124,7 +124,7 @@ pub(super) fn add_accepted_tables(draft: &mut Draft, network: &Network, tables: 
         let kept = draft.tables.len();
         let tried = count.clamp(1, rest.len());
         draft.tables.extend_from_slice(&rest[..tried]);
-        let Err(why) = validate(draft, network) else {
+        let Some(error) = first_error(&render(draft, network)) else {
             rest = &rest[tried..];
             count = 2 * tried;
             continue;
@@ -134,11 +134,11 @@ pub(super) fn add_accepted_tables(draft: &mut Draft, network: &Network, tables: 
         if tried > 1 {
             continue;
         }
-        if why.contains("a node has room for") {
+        if error.is_filter_full {
             let why = "a node has no room for more rules: combine earlier ones, since each takes lists of networks and ports";
             return rest.iter().for_each(|table| draft.lose_table(table, why));
         }
-        draft.lose_table(first, &refusal(&why));
+        draft.lose_table(first, &refusal(&error.message));
         rest = &rest[1..];
     }
 }

@@ -22,7 +22,7 @@ mod sites;
 mod storage;
 mod values;
 
-use kodo_config::{Cluster, FileKind};
+use kodo_config::{Cluster, FileKind, LoadError};
 use kodo_import::{Imported, Known, Source, import};
 
 /// Files written in a test.
@@ -37,8 +37,10 @@ fn sources(files: Files<'_>) -> Vec<Source> {
 }
 
 /// Provides the password files that the operator creates, and no other file.
-fn passwords(secret: FileKind, name: &str) -> Result<String, String> {
-    (secret == FileKind::Password).then(|| "secret".to_owned()).ok_or(format!("{name} is not read"))
+fn passwords(secret: FileKind, name: &str) -> Result<String, LoadError> {
+    (secret == FileKind::Password)
+        .then(|| "secret".to_owned())
+        .ok_or(format!("{name} is not read").into())
 }
 
 /// The result of an import, and the cluster that the checker reads from it. Absolute paths must

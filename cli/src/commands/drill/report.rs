@@ -8,7 +8,8 @@ use serde::Serialize;
 
 use crate::cluster::nodes::Node;
 use crate::output::table::table;
-use crate::output::text::{printable, span};
+use crate::output::text::printable;
+use kodo_settings::time::span;
 
 #[derive(Debug, Default, Serialize)]
 pub(super) struct Report {

@@ -6,7 +6,7 @@ use kodo_api::{self as api, DrillKind, Event, EventKind, Events, Order, Processe
 
 use super::bench::{Bench, Outcome, order, status};
 use crate::cluster::nodes::Node;
-use crate::output::text::span;
+use kodo_settings::time::span;
 
 pub(super) const WATCHDOG_ADVICE: &str = "turn the watchdog on in the firmware or the BMC, or name another `driver` in [watchdog], such as \"ipmi_watchdog\"; \
     a virtual machine needs a watchdog device whose action is a reset";

@@ -174,7 +174,7 @@ mod tests {
         let home = tempfile::tempdir().unwrap();
         let file = home.path().join("cluster.toml");
         let text = include_str!("../../../../image/examples/web.toml");
-        let cluster = Cluster::parse("", text, &|_, _| Err(String::new())).unwrap();
+        let cluster = Cluster::parse("", text, &kodo_config::no_files).unwrap();
         let certificates = Certificates::of(&cluster, &file).unwrap();
         certificates.create().unwrap();
         let named = Named { key: file.with_file_name("cluster.key"), witness: None };

@@ -46,7 +46,7 @@ pub(super) enum Fate {
 impl Configuration {
     /// Reads the configuration in an image. `None` if this release cannot read its cluster file.
     pub(super) fn of(image: &Files, keys: &[Key]) -> Option<Configuration> {
-        let load = |secret, path: &str| carried(image, keys, secret, path);
+        let load = |secret, path: &str| Ok(carried(image, keys, secret, path)?);
         let text = str::from_utf8(image.get(CLUSTER_FILE)?).ok()?;
         let (bundle, cluster) = Cluster::gather(CLUSTER_FILE, text, &load).ok()?;
         let listing = |name: &String| {

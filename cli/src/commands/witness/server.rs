@@ -16,6 +16,7 @@ use kodo_engine::surface::Reject;
 use kodo_engine::witness::codec::cluster_of;
 use kodo_engine::witness::{Answer, Codec, Granter, Question, WitnessFrame, Word};
 use kodo_engine::{NodeId, NodeSet, Now};
+use kodo_settings::time::Rounded;
 
 use super::clusters::{KnownCluster, labels};
 use super::state::Tables;
@@ -315,7 +316,7 @@ impl Client {
                 Level::Info,
                 format!(
                     "{name} connected from {from}; a vote for it lasts {}",
-                    seconds(question.wait())
+                    Rounded(question.wait())
                 ),
             ),
             Some(known) if known.boot != question.boot => {
@@ -379,7 +380,7 @@ impl Client {
                     format!(
                         ": {} has the vote, for {} more",
                         self.node(holder.node),
-                        seconds(Duration::from_millis(holder.left.into()))
+                        Rounded(Duration::from_millis(holder.left.into()))
                     )
                 });
                 (Level::Warn, format!("{name} is refused{holder}"))
@@ -389,7 +390,7 @@ impl Client {
                 format!(
                     "{name} is refused for {} more: this witness has just started and may have \
                      forgotten a vote",
-                    seconds(Duration::from_millis(left.into()))
+                    Rounded(Duration::from_millis(left.into()))
                 ),
             ),
             Word::WaitTooLong => (
@@ -397,8 +398,8 @@ impl Client {
                 format!(
                     "{name} can never get a vote: its failover wait W of {} is longer than the hold-off of \
                      {}; restart this witness with a longer --hold-off",
-                    seconds(question.wait()),
-                    seconds(hold_off)
+                    Rounded(question.wait()),
+                    Rounded(hold_off)
                 ),
             ),
             // The node asks for nothing, or has its grant: no refusal goes on.
@@ -451,15 +452,6 @@ impl Client {
                 }
             }
         }
-    }
-}
-
-/// `1.5 s`; whole seconds from ten on.
-fn seconds(time: Duration) -> String {
-    if time < Duration::from_secs(10) {
-        format!("{:.1} s", time.as_secs_f64())
-    } else {
-        format!("{} s", time.as_secs())
     }
 }
 

@@ -175,7 +175,7 @@ pub enum CopyState {
 }
 
 /// Why a group must not run on a node at present.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Bar {
     /// It failed there. Lasts for this long, until `cleanup`, or until new files are applied.
     Failed(Now),

@@ -5,15 +5,15 @@ use core::fmt::Write as _;
 use alloc::vec::Vec;
 use heapless::String;
 use kodo_engine::config::Group;
-use kodo_engine::surface::{self, Health, MemberState, RunState};
+use kodo_engine::surface::{Health, MemberState, RunState};
 use kodo_engine::witness::{Reach, Word};
 use kodo_engine::{GroupId, NodeId, Now, PathId, ResourceId};
 
 use crate::limits;
 use crate::node::Node;
 use crate::status::{
-    Bar, Counters, DiskStatus, GroupState, GroupStatus, MemberStatus, NextFile, NodeRole,
-    NodeStatus, PathStatus, Status, Stranger, View, WitnessStatus, WitnessWord,
+    Counters, DiskStatus, GroupState, GroupStatus, MemberStatus, NextFile, NodeRole, NodeStatus,
+    PathStatus, Status, Stranger, View, WitnessStatus, WitnessWord,
 };
 use crate::text::name;
 
@@ -221,13 +221,7 @@ impl Node {
             epoch: seen.epoch,
             state: state(seen.state),
             failures: seen.failures,
-            bar: seen.bar.map(|bar| match bar {
-                surface::Bar::Failed(left) => Bar::Failed(left),
-                surface::Bar::Address => Bar::Address,
-                surface::Bar::Watchdog => Bar::Watchdog,
-                surface::Bar::Copy => Bar::Copy,
-                surface::Bar::Witness => Bar::Witness,
-            }),
+            bar: seen.bar,
             sees: self.engine.sees_group(self.now, id),
             once: self.engine.wished_once(id),
         }

@@ -12,6 +12,7 @@ use serde::{Deserialize, Serialize};
 use crate::limits;
 pub use crate::text::{Name, name};
 use crate::volume_facts::VolumeFacts;
+pub use kodo_engine::surface::Bar;
 use kodo_engine::surface::CopyStatus;
 use kodo_resource::service::Finding;
 
@@ -266,21 +267,6 @@ pub struct GroupStatus {
     pub sees: State,
     /// Whether the operator's move order is forgotten when the group moves again.
     pub once: bool,
-}
-
-/// Why a group may not run on this node at present.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub enum Bar {
-    /// It failed here. The time left, or until `cleanup`.
-    Failed(Now),
-    /// A machine outside the cluster has one of its addresses. Until that machine is gone.
-    Address,
-    /// It is guarded, and this node's watchdog is missing or would fire too late.
-    Watchdog,
-    /// The other copy of its data may be newer.
-    Copy,
-    /// This node needs the witness's vote, and does not hear the witness.
-    Witness,
 }
 
 /// The state of a group, or of a member, on a node.

@@ -5,15 +5,6 @@ mod refusal;
 
 use std::fmt;
 
-/// `1500` as `1.5 s`: whole seconds from ten on.
-pub(crate) fn seconds(ms: u64) -> String {
-    if ms < 10_000 {
-        format!("{}.{} s", ms / 1000, ms % 1000 / 100)
-    } else {
-        format!("{} s", ms / 1000)
-    }
-}
-
 /// Describes when a certificate with this many whole days left expires.
 #[must_use]
 pub fn expiry(days: i64) -> String {

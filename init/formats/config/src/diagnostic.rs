@@ -85,6 +85,8 @@ pub struct Diagnostic {
     pub fix: Option<(Range<usize>, String)>,
     /// Other places that the message refers to.
     pub related: Vec<Related>,
+    /// Whether the mistake is that a node has no room for so many rules of the packet filter.
+    pub is_filter_full: bool,
 }
 
 impl Diagnostic {
@@ -232,6 +234,7 @@ impl<'a> Sink<'a> {
             help: None,
             fix: None,
             related: Vec::new(),
+            is_filter_full: false,
         };
         if self.full(severity) {
             return self.left_out.insert(item);

@@ -31,7 +31,7 @@ pub use crate::features::service::seccomp;
 pub use crate::features::service::{recipe, start};
 pub use crate::features::{filter, monitoring};
 pub use crate::shared::changes::{Change, Place, Takes};
-pub use crate::shared::secrets::{FileKind, Loader};
+pub use crate::shared::secrets::{FileKind, LoadError, Loader, no_files};
 pub use crate::shared::size::parse_size;
 pub use crate::shared::{secrets, text, time, words};
 pub use crate::tools::lab;

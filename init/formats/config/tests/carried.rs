@@ -24,7 +24,7 @@ fn good() -> Vec<PathBuf> {
 fn configs() -> impl Iterator<Item = kodo_node::Config> {
     good().into_iter().flat_map(|path| {
         let text = fs::read_to_string(&path).unwrap();
-        let secret = |_, _: &str| Err("not found".to_owned());
+        let secret = kodo_config::no_files;
         let cluster = Cluster::parse("cluster.toml", &text, &secret).unwrap();
         let names: Vec<_> = cluster.nodes.iter().map(|node| node.name.clone()).collect();
         names.into_iter().map(move |name| cluster.node(&name).unwrap())

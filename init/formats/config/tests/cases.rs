@@ -77,7 +77,7 @@ fn said(name: &str, text: &str) -> String {
     let load = |_: FileKind, path: &str| match path {
         "backup.password" => Ok("a password\n".to_owned()),
         "typo.env" => Ok("AWS_ACCESS_KEY_ID=id\nAWS_SECRET_ACESS_KEY=secret\n".to_owned()),
-        _ => Err("No such file or directory (os error 2)".into()),
+        _ => Err("No such file or directory (os error 2)".to_owned().into()),
     };
     let items = Cluster::parse(&file, text, &load).expect_err(name);
     let drawn = render(&items, text, Style::Plain);

@@ -8,7 +8,7 @@ use kodo_config::{Cluster, explain};
 fn check(file: &str, page: &str) {
     let home = Path::new(env!("CARGO_MANIFEST_DIR"));
     let text = fs::read_to_string(home.join(file)).unwrap();
-    let cluster = Cluster::parse(file, &text, &|_, _| Err("none".into())).unwrap();
+    let cluster = Cluster::parse(file, &text, &kodo_config::no_files).unwrap();
     let explained = explain::timing(&cluster);
     assert!(explained.lines().all(|line| line.chars().count() <= 88), "{explained}");
     let page = home.join("tests/explain").join(page);

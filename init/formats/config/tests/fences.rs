@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kodo_config::cluster::{FenceKind, Secret};
-use kodo_config::{Bundle, Cluster, FileKind, Severity};
+use kodo_config::{Bundle, Cluster, FileKind, LoadError, Severity};
 
 const PAIR: &str = include_str!("cases/pair.toml");
 
@@ -22,7 +22,7 @@ fn text(last: &str) -> String {
     nodes.iter().copied().map(fence).collect::<String>() + rest
 }
 
-fn load(secret: FileKind, path: &str) -> Result<String, String> {
+fn load(secret: FileKind, path: &str) -> Result<String, LoadError> {
     assert_eq!(secret, FileKind::Password);
     Ok(path.trim_end_matches(".password").to_owned() + "\n")
 }

@@ -49,7 +49,7 @@ fn gateway(tables: &str) -> Result<Cluster, String> {
         .replace("forward = true", "routes = ['10.8.0.0/16 via 10.1.0.8']\nforward = true")
         .replace("gateway =", "forward = true\ngateway =")
         .replace("\"192.168.0.33/24\"", "['192.168.0.33/24', '192.168.0.34/24']");
-    Cluster::parse("", &(text + tables), &|_, _| Err(String::new()))
+    Cluster::parse("", &(text + tables), &kodo_config::no_files)
         .map_err(|all| all.iter().map(ToString::to_string).collect())
 }
 

@@ -24,7 +24,7 @@ fn an_unchanged_file_keeps_its_hash() {
             text = kodo_config::lab::slowed(&text).unwrap();
             text = text.replace("debian = [\"postgresql-17\"]", "");
         }
-        let cluster = Cluster::parse(path, &text, &|_, _| Err("there is none".into()));
+        let cluster = Cluster::parse(path, &text, &kodo_config::no_files);
         let cluster = cluster.unwrap_or_else(|items| panic!("{path}: {}", items[0]));
         writeln!(found, "{:016x} {path}", cluster.file_hash()).unwrap();
     }

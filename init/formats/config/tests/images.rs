@@ -1,7 +1,6 @@
 //! Which changes need a new image, and what `kodo check` says of gateways with services.
 
-use kodo_config::Cluster;
-use kodo_config::Takes;
+use kodo_config::{Cluster, Takes};
 
 const GATEWAY: &str = include_str!("../../../../image/examples/gateway.toml");
 const DATABASE: &str = include_str!("../../../../image/examples/database.toml");
@@ -10,7 +9,7 @@ const BALANCER: &str = "[[balancer]]\nname = \"mail\"\nvip = \"outside\"\nport =
 const NGINX: &str = "[[service]]\nname = \"pages\"\nrecipe = \"nginx\"\nport = 81\n[[group]]\nname = \"docs\"\nmembers = [\"pages\"]\n";
 
 fn parse(text: &str) -> Result<Cluster, String> {
-    Cluster::parse("", text, &|_, _| Err(String::new()))
+    Cluster::parse("", text, &kodo_config::no_files)
         .map_err(|all| all.iter().map(ToString::to_string).collect())
 }
 

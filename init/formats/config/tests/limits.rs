@@ -55,7 +55,7 @@ fn thousands_of_mistakes_are_told_soon_and_in_few_words() {
     ] {
         let text = format!("{EXAMPLE}\n{text}");
         let begun = spent();
-        let refused = Cluster::parse("many.toml", &text, &|_, _| Err("none".into())).unwrap_err();
+        let refused = Cluster::parse("many.toml", &text, &kodo_config::no_files).unwrap_err();
         let drawn = render(&refused, &text, Style::Plain);
         let took = spent().saturating_sub(begun);
         eprintln!("{what}: {} messages, {} bytes, {took:?}", refused.len(), drawn.len());

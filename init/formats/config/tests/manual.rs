@@ -1,14 +1,14 @@
 //! The complete cluster files in the manual.
 
-use kodo_config::{Cluster, FileKind, Severity};
+use kodo_config::{Cluster, FileKind, LoadError, Severity};
 
-fn secrets(secret: FileKind, path: &str) -> Result<String, String> {
+fn secrets(secret: FileKind, path: &str) -> Result<String, LoadError> {
     let digits = "5f1c9a7be2d04836a1f7c3905be86d2447ab10fe93c5d7286e0b4a19f3d8c762";
     match secret {
         FileKind::Key => Ok(digits.to_owned()),
         FileKind::Tokens => Ok(format!("admin {digits}\n")),
         FileKind::Sealed => Ok("a certificate".to_owned()),
-        _ => Err(format!("{path} is not read")),
+        _ => Err(LoadError::Unreadable(format!("{path} is not read"))),
     }
 }
 

@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use kodo_config::{Cluster, Diagnostic, FileKind, Severity};
+use kodo_config::{Cluster, Diagnostic, FileKind, LoadError, Severity};
 use kodo_engine::config::{SplitBrain, Tie};
 use kodo_engine::timing::wait_bound;
 use kodo_engine::{BootId, Engine, Key, NodeSet};
@@ -39,12 +39,12 @@ fn plain(policy: &str, count: usize) -> String {
     file(policy, count, |_| "")
 }
 
-fn secrets(secret: FileKind, path: &str) -> Result<String, String> {
+fn secrets(secret: FileKind, path: &str) -> Result<String, LoadError> {
     match (secret, path) {
         (FileKind::Witness, "witness.key") => Ok(format!("{OTHER_KEY}\n")),
         (FileKind::Witness, "both.key") => Ok(format!("{OTHER_KEY}\n{KEY}\n")),
         (FileKind::Key, "cluster.key") => Ok(format!("{KEY}\n")),
-        _ => Err("not found".into()),
+        _ => Err(LoadError::Unreadable("not found".into())),
     }
 }
 

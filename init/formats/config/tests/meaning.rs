@@ -6,7 +6,7 @@ use std::path::Path;
 use std::time::Duration;
 
 use kodo_config::cluster::{IdentityError, Mac};
-use kodo_config::{Cluster, Diagnostic, FileKind, Severity};
+use kodo_config::{Cluster, Diagnostic, FileKind, LoadError, Severity};
 use kodo_engine::config::{Affinity, Exclusivity};
 use kodo_engine::{GroupId, ResourceId};
 use kodo_node::config::{Target, Wire};
@@ -21,11 +21,11 @@ fn example() -> String {
     fs::read_to_string(path).unwrap()
 }
 
-fn secrets(secret: FileKind, path: &str) -> Result<String, String> {
+fn secrets(secret: FileKind, path: &str) -> Result<String, LoadError> {
     match (secret, path) {
         (FileKind::Key, "other.key") => Ok(format!("# a comment\n{OTHER_KEY}\n")),
         (FileKind::Tokens, "operators.tokens") => Ok(TOKENS.into()),
-        _ => Err("not found".into()),
+        _ => Err(LoadError::Unreadable("not found".into())),
     }
 }
 

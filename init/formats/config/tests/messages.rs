@@ -13,15 +13,11 @@ fn home() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("tests")
 }
 
-fn no_secrets(_: FileKind, _: &str) -> Result<String, String> {
-    Err("No such file or directory (os error 2)".into())
-}
-
 /// The messages for the author of the file, and whether the file was accepted.
 fn drawn(path: &Path) -> (String, bool) {
     let text = fs::read_to_string(path).unwrap();
     let name = path.file_name().unwrap().to_str().unwrap();
-    let (items, accepted) = match Cluster::parse(name, &text, &no_secrets) {
+    let (items, accepted) = match Cluster::parse(name, &text, &kodo_config::no_files) {
         Ok(cluster) => (cluster.notes, true),
         Err(items) => (items, false),
     };
@@ -81,7 +77,7 @@ fn good_files_are_accepted_with_their_remarks() {
 fn example(name: &str, expected: &[(&str, &str)]) {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../image/examples");
     let text = fs::read_to_string(path.join(name)).unwrap();
-    let cluster = Cluster::parse(name, &text, &no_secrets)
+    let cluster = Cluster::parse(name, &text, &kodo_config::no_files)
         .unwrap_or_else(|items| panic!("{}", render(&items, &text, Style::Plain)));
     let said: Vec<_> = cluster
         .notes
@@ -153,7 +149,7 @@ fn the_example_for_real_servers_has_no_warning() {
 fn a_release_too_short_for_a_kill_is_warned_of() {
     let text = include_str!("../../../../image/examples/postgresql.toml");
     let text = text.replace("\"patient\"", "\"prompt\"");
-    let notes = Cluster::parse("postgresql.toml", &text, &no_secrets).unwrap().notes;
+    let notes = Cluster::parse("postgresql.toml", &text, &kodo_config::no_files).unwrap().notes;
     let warning = "profile \"prompt\" leaves 5ms to kill a promoted instance";
     assert!(notes.iter().any(|note| note.message == warning), "{notes:#?}");
 }
@@ -162,7 +158,7 @@ fn a_release_too_short_for_a_kill_is_warned_of() {
 fn prompt_is_warned_of_where_a_failover_is_expensive() {
     let warns = |text: &str| {
         let text = text.replace("\"patient\"", "\"prompt\"").replace("\"steady\"", "\"prompt\"");
-        let notes = Cluster::parse("cluster.toml", &text, &no_secrets).unwrap().notes;
+        let notes = Cluster::parse("cluster.toml", &text, &kodo_config::no_files).unwrap().notes;
         notes.iter().any(|note| note.message == "profile \"prompt\" survives a stall of only 105ms")
     };
     assert!(warns(include_str!("../../../../image/examples/database.toml")));

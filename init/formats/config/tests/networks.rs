@@ -2,8 +2,7 @@
 
 use std::fmt::Write as _;
 
-use kodo_config::Takes;
-use kodo_config::{Cluster, Diagnostic};
+use kodo_config::{Cluster, Diagnostic, Takes};
 use kodo_node::io::{Port, VipIndex};
 
 const HEAD: &str = "schema = 1\n[cluster]\nname = \"edge\"\nsplit_brain = \"accept\"\n\
@@ -29,7 +28,7 @@ fn file(ports: &[&str], vips: &[&str]) -> String {
 }
 
 fn parse(text: &str) -> Result<Cluster, Vec<Diagnostic>> {
-    Cluster::parse("edge.toml", text, &|_, _| Err("none".into()))
+    Cluster::parse("edge.toml", text, &kodo_config::no_files)
 }
 
 #[track_caller]

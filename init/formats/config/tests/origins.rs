@@ -21,7 +21,7 @@ fn parse(service: &str, recipe: &str) -> Result<Cluster, Vec<Diagnostic>> {
     let text = base.replace(name, &format!("{name}{service}\n"));
     let load = |secret, path: &str| match (secret, path) {
         (FileKind::Recipe, "./mine/recipe.toml") => Ok(recipe.to_owned()),
-        _ => Err("none".to_owned()),
+        _ => Err("none".to_owned().into()),
     };
     Cluster::parse("origins.toml", &text, &load)
 }

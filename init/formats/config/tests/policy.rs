@@ -13,7 +13,7 @@ use proptest::prelude::*;
 const KEY: &str = "00112233445566778899aabbccddeeff0123456789abcdef0123456789abcdef";
 
 fn parse(text: &str) -> Result<Cluster, Vec<Diagnostic>> {
-    Cluster::parse("policy.toml", text, &|_, _| Err("none".into()))
+    Cluster::parse("policy.toml", text, &kodo_config::no_files)
 }
 
 fn accepted(text: &str) -> Cluster {

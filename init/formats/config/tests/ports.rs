@@ -9,7 +9,7 @@ fn with(addresses: &str, gateway: &str) -> Result<(), String> {
     let file = EXAMPLE.replacen("[\"192.168.0.18/24\"]", addresses, 1);
     let file = file.replacen("gateway = [\"192.168.0.1\"]", &format!("gateway = {gateway}"), 1);
     assert!(file.contains(addresses) && file.contains(gateway));
-    let read = Cluster::parse("ports.toml", &file, &|_, _| Err("none".into()));
+    let read = Cluster::parse("ports.toml", &file, &kodo_config::no_files);
     read.map(drop).map_err(|items| items[0].message.clone())
 }
 

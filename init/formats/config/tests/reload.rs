@@ -4,7 +4,7 @@
 use std::fs;
 use std::path::Path;
 
-use kodo_config::{Bundle, Cluster, FileKind};
+use kodo_config::{Bundle, Cluster, FileKind, LoadError};
 use kodo_engine::{Key, ResourceId};
 use kodo_node::config::Target;
 use kodo_node::io::ServiceId;
@@ -19,7 +19,7 @@ fn example() -> String {
     fs::read_to_string(path).unwrap()
 }
 
-fn load(secret: FileKind, path: &str) -> Result<String, String> {
+fn load(secret: FileKind, path: &str) -> Result<String, LoadError> {
     match (secret, path) {
         (FileKind::Key, keys) => {
             Ok(keys.replace("old", OLD).replace("new", NEW).replace('+', "\n"))
@@ -28,7 +28,7 @@ fn load(secret: FileKind, path: &str) -> Result<String, String> {
             let of = |name| kodo_config::secrets::token_line(name, name);
             Ok(of("ada") + &of("bob"))
         }
-        (FileKind::Witness, _) => Err("not found".into()),
+        (FileKind::Witness, _) => Err(LoadError::Unreadable("not found".into())),
         (FileKind::Password | FileKind::Sealed, password) => Ok(format!("{password}\n")),
         (FileKind::Recipe, path) => {
             Ok(format!("debian = [\"a1\"]\ncommand = \"/bin/a\"\narguments = [\"{path}\"]\n"))

@@ -5,8 +5,7 @@ use std::path::Path;
 
 use kodo_config::Cluster;
 use kodo_node::config::Target;
-use kodo_node::io::ServiceId;
-use kodo_node::io::VipIndex;
+use kodo_node::io::{ServiceId, VipIndex};
 use kodo_node::{Config, ServiceSlots, Unfit};
 
 fn example() -> String {
@@ -15,7 +14,7 @@ fn example() -> String {
 }
 
 fn lowered(text: &str) -> Config {
-    let load = |_, _: &str| Err("not found".to_owned());
+    let load = kodo_config::no_files;
     Cluster::parse("web.toml", text, &load).unwrap().node("node1").unwrap()
 }
 

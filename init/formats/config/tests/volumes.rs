@@ -31,7 +31,7 @@ members = [\"logs\", \"log\"]
 ";
 
 fn accepted(text: &str) -> Cluster {
-    let cluster = Cluster::parse("data.toml", text, &|_, _| Err("there is none".into()));
+    let cluster = Cluster::parse("data.toml", text, &kodo_config::no_files);
     cluster.unwrap_or_else(|items| panic!("{}", items[0]))
 }
 
@@ -178,7 +178,7 @@ fn volume_timeouts_reach_the_engine_and_change_the_hash_only_when_set() {
     let volume = &config.engine.resources[config.engine.groups[0].members[0].index()];
     assert_eq!([volume.start_timeout, volume.stop_timeout], [240, 50].map(Duration::from_secs));
     assert!(
-        Cluster::parse("data.toml", &set("stop_timeout = \"5min\""), &|_, _| Err(String::new()))
+        Cluster::parse("data.toml", &set("stop_timeout = \"5min\""), &kodo_config::no_files)
             .is_err()
     );
 }

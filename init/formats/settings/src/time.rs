@@ -1,4 +1,4 @@
-//! Prints a duration as the cluster file has it.
+//! Formats durations: exactly, or rounded.
 
 use core::fmt;
 use core::time::Duration;
@@ -20,5 +20,30 @@ impl fmt::Display for Show {
             }
         };
         f.pad(&text)
+    }
+}
+
+/// Formats a duration in one unit, rounded down: `250 ms`, `1.5 s`, `10 min`, `3 days`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Rounded(pub Duration);
+
+/// [`Rounded`], for a number of milliseconds.
+#[must_use]
+pub fn span(ms: u64) -> String {
+    Rounded(Duration::from_millis(ms)).to_string()
+}
+
+impl fmt::Display for Rounded {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let ms = self.0.as_millis();
+        let s = ms / 1000;
+        f.pad(&match s {
+            0 => format!("{ms} ms"),
+            1..10 if ms % 1000 >= 100 => format!("{s}.{} s", ms % 1000 / 100),
+            1..120 => format!("{s} s"),
+            120..7_200 => format!("{} min", s / 60),
+            7_200..172_800 => format!("{} h", s / 3_600),
+            _ => format!("{} days", s / 86_400),
+        })
     }
 }

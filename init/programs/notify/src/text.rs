@@ -2,6 +2,8 @@
 
 use std::time::SystemTime;
 
+use time::OffsetDateTime;
+
 /// One line: control characters and line separators are written as escapes.
 pub(crate) fn line(text: &str) -> String {
     let mut line = String::with_capacity(text.len());
@@ -37,31 +39,10 @@ pub(crate) fn now_ms() -> u64 {
 
 /// A time in UTC, as in RFC 3339.
 pub(crate) fn timestamp(time_ms: u64) -> String {
-    const DAY: u64 = 86_400_000;
-    const FOUR_CENTURIES: u64 = 146_097;
-    let days = time_ms / DAY;
-    let ms = time_ms % DAY;
-    let mut year = 1970 + days / FOUR_CENTURIES * 400;
-    let mut day = days % FOUR_CENTURIES;
-    let leap = |year: u64| {
-        u64::from(year.is_multiple_of(4) && (!year.is_multiple_of(100) || year.is_multiple_of(400)))
-    };
-    while day >= 365 + leap(year) {
-        day -= 365 + leap(year);
-        year += 1;
-    }
-    let mut month = 1;
-    for length in [31, 28 + leap(year), 31, 30, 31, 30, 31, 31, 30, 31, 30] {
-        if day < length {
-            break;
-        }
-        day -= length;
-        month += 1;
-    }
-    let hour = ms / 3_600_000;
-    let minute = ms / 60_000 % 60;
-    let second = ms / 1000 % 60;
-    format!("{year}-{month:02}-{:02}T{hour:02}:{minute:02}:{second:02}.{:03}Z", day + 1, ms % 1000)
+    let time = OffsetDateTime::from_unix_timestamp_nanos(i128::from(time_ms) * 1_000_000);
+    let time = time.unwrap_or(OffsetDateTime::UNIX_EPOCH);
+    let (hour, minute, second, milli) = time.to_hms_milli();
+    format!("{}T{hour:02}:{minute:02}:{second:02}.{milli:03}Z", time.date())
 }
 
 #[cfg(test)]

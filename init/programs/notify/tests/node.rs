@@ -53,7 +53,8 @@ impl Node {
     /// files that they name are in the site's directory.
     pub(crate) fn start(name: &str, site: &Site, tables: &str) -> Node {
         let load = |_: FileKind, path: &str| {
-            std::fs::read_to_string(site.path().join(path)).map_err(|error| error.to_string())
+            std::fs::read_to_string(site.path().join(path))
+                .map_err(|error| error.to_string().into())
         };
         let cluster = Cluster::parse("test.toml", &format!("{BASE}\n{tables}"), &load);
         let Cluster { monitoring, all_well, .. } =

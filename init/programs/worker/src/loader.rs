@@ -151,7 +151,7 @@ fn read_text(path: &str) -> Result<String, String> {
 /// Reads the cluster file and its secrets. They were checked when the image was built.
 fn read_cluster(machine: &Machine) -> Result<(Bundle, Cluster), String> {
     let file = read_text(jailed(CLUSTER_FILE))?;
-    let load = |secret: FileKind, path: &str| match secret {
+    let read = |secret: FileKind, path: &str| match secret {
         FileKind::Key => machine.key.clone(),
         FileKind::Witness => machine.witness.clone(),
         FileKind::Tokens | FileKind::Password | FileKind::Recipe => {
@@ -161,7 +161,8 @@ fn read_cluster(machine: &Machine) -> Result<(Bundle, Cluster), String> {
             unseal(path, &secrets::inline_key(&file).map_or_else(|| machine.key.clone(), Ok)?)
         }
     };
-    Cluster::gather(CLUSTER_FILE, &file, &load).map_err(|items| reader::error_text(&items))
+    Cluster::gather(CLUSTER_FILE, &file, &|secret, path| Ok(read(secret, path)?))
+        .map_err(|items| reader::error_text(&items))
 }
 
 /// Reads and decrypts a sealed secret of the image, with the cluster keys in the text `key_file`.

@@ -39,7 +39,7 @@ pub(crate) fn gateway(tables: &str) -> Cluster {
         .replace("\"192.168.0.33/24\"", "[\"192.168.0.33/24\", \"192.168.0.34/24\"]")
         .replace("port = 80", "port = 80\naddress = \"192.168.0.33\"")
         .replace("[cluster]\n", "[cluster]\ndns = [\"10.1.0.9\"]\n");
-    Cluster::parse("", &(text + tables), &|_, _| Err(String::new()))
+    Cluster::parse("", &(text + tables), &kodo_config::no_files)
         .unwrap_or_else(|errors| panic!("{errors:#?}"))
 }
 

@@ -354,7 +354,7 @@ mod tests {
 
     fn planned(starts: &Starts) -> Result<Plan, String> {
         let text = include_str!("../../../../image/examples/services.toml");
-        let cluster = Cluster::parse("services.toml", text, &|_, _| Err("none".into())).unwrap();
+        let cluster = Cluster::parse("services.toml", text, &kodo_config::no_files).unwrap();
         let config = cluster.node("node1").unwrap();
         plan(&cluster, 0, &config, starts)
     }
@@ -391,7 +391,7 @@ mod tests {
             .replace("[[vip]]", volume)
             .replace("kind = \"builtin\"", "program = \"records\"")
             .replace("members = [", "members = [\"data\", ");
-        let cluster = Cluster::parse("data.toml", &text, &|_, _| Err("none".into())).unwrap();
+        let cluster = Cluster::parse("data.toml", &text, &kodo_config::no_files).unwrap();
         let starts = Starts::from([(
             "web".to_owned(),
             Start { entrypoint: vec!["/records".to_owned()], ..Start::default() },
@@ -425,7 +425,7 @@ mod tests {
         for allowed in [true, false] {
             let text = include_str!("../../../../image/examples/database.toml")
                 .replace("\nmount =", &format!("\nlan_fallback = {allowed}\nmount ="));
-            let cluster = Cluster::parse("", &text, &|_, _| Err("none".into())).unwrap();
+            let cluster = Cluster::parse("", &text, &kodo_config::no_files).unwrap();
             assert_eq!(
                 cluster.notes.iter().any(|note| note.message.contains("read and alter")),
                 allowed

@@ -19,7 +19,7 @@ struct Pair {
 }
 
 fn parse(text: &str) -> Cluster {
-    Cluster::parse("pair.toml", text, &|_, _| Err(String::new())).expect("a good file")
+    Cluster::parse("pair.toml", text, &kodo_config::no_files).expect("a good file")
 }
 
 impl Pair {

@@ -25,7 +25,7 @@ fn a_whole_life_without_an_allocation() {
 
     let file = CLUSTER.replace("port = 80", "port = 81");
     assert_ne!(file, CLUSTER);
-    let load = |_, _: &str| Err("there is none".to_owned());
+    let load = kodo_config::no_files;
     let next = Cluster::parse("test", &file, &load).expect("a good file");
     for (n, name) in ["node1", "node2"].into_iter().enumerate() {
         let config = next.node(name).expect("one of its nodes");

@@ -160,7 +160,7 @@ impl World {
     }
 
     pub(crate) fn boot(&mut self, n: usize) {
-        let load = |_, _: &str| Err("there is none".to_owned());
+        let load = kodo_config::no_files;
         let cluster = Cluster::parse("test", &self.file, &load).expect("a good file");
         let config = cluster.node(["node1", "node2"][n]).expect("one of its nodes");
         self.boots += 1;

@@ -8,7 +8,7 @@ use kodo_tests_released::{CHANGE, CLUSTER};
 const BEFORE_LENGTH: usize = 16;
 
 fn parse(text: &str) -> Cluster {
-    Cluster::parse("released.toml", text, &|_, _| Err(String::new())).expect("a good file")
+    Cluster::parse("released.toml", text, &kodo_config::no_files).expect("a good file")
 }
 
 /// An earlier release reads what it writes, so it also reads what today's engine writes.

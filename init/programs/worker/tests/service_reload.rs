@@ -14,7 +14,7 @@ fn reload_of_a_group_reaches_every_instance_of_its_hot_standby_service() {
     world.boot(0);
     world.boot(1);
     world.run(Duration::from_secs(30));
-    let cluster = kodo_config::Cluster::parse("pair.toml", &world.file, &|_, _| Err(String::new()));
+    let cluster = kodo_config::Cluster::parse("pair.toml", &world.file, &kodo_config::no_files);
     let www = cluster.unwrap().groups.iter().position(|group| group.name == "www").unwrap();
     for node in 0..2 {
         let group = GroupId(u8::try_from(www).unwrap());

@@ -135,7 +135,7 @@ fn read(text: &str) -> Result<Cluster, String> {
     }
     let load = |_, path: &str| match path {
         "keys" => Ok(keys.split(' ').map(|number| format!("{number}{KEY}\n")).collect()),
-        _ => Err(format!("no {path}")),
+        _ => Err(format!("no {path}").into()),
     };
     Cluster::parse("case", &file, &load).map_err(|items| {
         let items: Vec<String> = items.iter().map(ToString::to_string).collect();

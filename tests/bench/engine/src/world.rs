@@ -289,6 +289,6 @@ pub(crate) fn cluster(nodes: usize, keepalive: Duration) -> Cluster {
          [[group]]\nname = \"www\"\nmembers = [\"web\", \"vip\"]\nprefer = [{}]",
         prefer.join(", ")
     );
-    Cluster::parse("bench.toml", &text, &|_, _| Err("no other files".into()))
+    Cluster::parse("bench.toml", &text, &kodo_config::no_files)
         .unwrap_or_else(|errors| panic!("{errors:#?}\n{text}"))
 }

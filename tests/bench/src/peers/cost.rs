@@ -59,7 +59,7 @@ pub fn run(
         let file = boot_json(pair.cluster).with_file_name("cluster.toml");
         let other = beside.map(|command| other_image(command, &file)).transpose()?;
         let text = std::fs::read_to_string(file)?;
-        let cluster = kodo_config::Cluster::parse("", &text, &|_, _| Err(String::new()))
+        let cluster = kodo_config::Cluster::parse("", &text, &kodo_config::no_files)
             .map_err(|_| "not a cluster file")?;
         let run = Run {
             pair: &pair,

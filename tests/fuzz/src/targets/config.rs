@@ -107,7 +107,7 @@ pub(crate) fn example() -> &'static str {
 fn run_cluster(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let load = |_, path: &str| match path {
-        "missing" => Err("no such file".into()),
+        "missing" => Err("no such file".to_owned().into()),
         _ => Ok(path.to_owned()),
     };
     match Cluster::parse("cluster.toml", &text, &load) {

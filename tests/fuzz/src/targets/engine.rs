@@ -43,7 +43,7 @@ pub const WITNESS: Target = Target {
 pub(crate) fn cluster() -> &'static Cluster {
     static CLUSTER: OnceLock<Cluster> = OnceLock::new();
     CLUSTER.get_or_init(|| {
-        let load = |_, _: &str| Err("the example names no files".into());
+        let load = kodo_config::no_files;
         Cluster::parse("web.toml", example(), &load).expect("the example is right")
     })
 }

@@ -79,7 +79,7 @@ fn run(bytes: &[u8]) {
     };
     let passwords = |secret, name: &str| match secret {
         FileKind::Password => Ok("secret".to_owned()),
-        _ => Err(format!("{name} is not read")),
+        _ => Err(format!("{name} is not read").into()),
     };
     if let Err(items) = Cluster::parse("cluster.toml", &text, &passwords) {
         panic!("the checker refuses what was written: {items:#?}\n{text}");

@@ -42,7 +42,7 @@ pub const CONFIG: Target = Target {
 };
 
 fn running() -> Cluster {
-    let load = |_, _: &str| Err("there is none".to_owned());
+    let load = kodo_config::no_files;
     Cluster::parse("running.toml", example(), &load).expect("it ships")
 }
 
@@ -51,7 +51,7 @@ fn lowered(name: &str) -> Config {
 }
 
 fn bundles() -> Vec<Vec<u8>> {
-    let load = |_, _: &str| Err("there is none".to_owned());
+    let load = kodo_config::no_files;
     let (bundle, cluster) = Cluster::gather("new.toml", example(), &load).expect("it ships");
     let plain = bundle.to_bytes();
     let sealed = bundle.seal(&cluster.keys[0], &[cluster.file_hash()], [7; 12]);

@@ -20,6 +20,7 @@ pub(super) fn resolve(
     let mut virtual_macs = BTreeSet::new();
     let knows_all = network.lans().all(|lan| lan.interface.is_some());
     for rule in chains.iter_mut().flat_map(|chain| &mut chain.rules) {
+        let mut has_unknown_interface = false;
         for Interfaces { side, is_negated, names } in rule.interfaces.clone() {
             let mut all = Vec::new();
             for name in &names {
@@ -34,7 +35,8 @@ pub(super) fn resolve(
                 );
                 // If a LAN's interface is not known, this name might mean that LAN.
                 if !knows_all && name != "lo" && (lans.is_empty() || name.ends_with('*')) {
-                    rule.unknown.get_or_insert_with(|| format!("the interface {name}"));
+                    has_unknown_interface = true;
+                    rule.add_unknown(&format!("the interface {name}"));
                     all.push((0, u128::MAX));
                 } else if lans.is_empty() && !is_negated && !rule.skips_new {
                     report_non_lan_interface(draft, network, rule, name);
@@ -43,11 +45,10 @@ pub(super) fn resolve(
                 all.extend(lans.iter());
             }
             let lans: Ranges = all.into_iter().collect();
-            let is_known =
-                rule.unknown.as_ref().is_none_or(|unknown| !unknown.starts_with("the interface"));
-            rule.packets = rule
-                .packets
-                .only(side, &if is_negated && is_known { lans.complement() } else { lans });
+            rule.packets = rule.packets.only(
+                side,
+                &if is_negated && !has_unknown_interface { lans.complement() } else { lans },
+            );
         }
     }
     for (name, lower) in

@@ -13,6 +13,8 @@ mod lease;
 mod merge;
 mod move_blocker;
 mod no_alloc;
+#[path = "../../src/testing/pair.rs"]
+mod pair;
 mod placement;
 mod policy;
 mod promote;
@@ -23,3 +25,6 @@ mod stories;
 mod uneven_time;
 mod witness;
 mod world;
+
+// For `pair`, which is also a module of the crate itself.
+use kodo_engine::{Key, NodeId, NodeSet, ResourceId, config, limits};

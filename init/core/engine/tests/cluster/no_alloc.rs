@@ -1,55 +1,21 @@
 //! Proves that the engine allocates nothing: a counting allocator watches every call of a long and
 //! eventful incarnation.
-#![allow(unsafe_code, reason = "a global allocator cannot be written without it")]
-
-use std::alloc::{GlobalAlloc, Layout, System};
-use std::cell::Cell;
 
 use kodo_engine::config::SplitBrain;
 use kodo_engine::surface::{Command, Report};
 use kodo_engine::{Key, NodeId};
+use kodo_sys::counting::Counting;
 
 use crate::world::{A, ALL, B, CROSSOVER, LAN, VIP, WEB, WWW, World, ms, pair};
-
-struct Counting;
-
-thread_local! {
-    static COUNT: Cell<u64> = const { Cell::new(0) };
-}
-
-fn count() {
-    COUNT.with(|count| count.set(count.get() + 1));
-}
-
-// SAFETY: every call is passed on to the system's allocator unchanged; the counter is
-// a thread-local without a destructor and does not allocate.
-unsafe impl GlobalAlloc for Counting {
-    unsafe fn alloc(&self, layout: Layout) -> *mut u8 {
-        count();
-        // SAFETY: the caller's contract is the system's.
-        unsafe { System.alloc(layout) }
-    }
-
-    unsafe fn dealloc(&self, pointer: *mut u8, layout: Layout) {
-        // SAFETY: the caller's contract is the system's.
-        unsafe { System.dealloc(pointer, layout) }
-    }
-
-    unsafe fn realloc(&self, pointer: *mut u8, layout: Layout, size: usize) -> *mut u8 {
-        count();
-        // SAFETY: the caller's contract is the system's.
-        unsafe { System.realloc(pointer, layout, size) }
-    }
-}
 
 #[global_allocator]
 static ALLOCATOR: Counting = Counting;
 
 #[test]
 fn an_eventful_life_allocates_nothing() {
-    let kept = COUNT.with(Cell::get);
+    let kept = Counting::allocations();
     drop(Box::new(1));
-    assert!(COUNT.with(Cell::get) > kept, "the counter works");
+    assert!(Counting::allocations() > kept, "the counter works");
 
     let mut world = World::new(|config| {
         config.split_brain = SplitBrain::PING;
@@ -58,7 +24,7 @@ fn an_eventful_life_allocates_nothing() {
         config.keeps_state = true;
     });
     world.start_witness(ms(1000));
-    world.gauge = || COUNT.with(Cell::get);
+    world.gauge = || Counting::allocations();
     world.power_on(A);
     world.power_on(B);
     world.until("node1 serves", ms(5000), |w| w.serves(A));

@@ -8,17 +8,15 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use kodo_engine::config::{
-    Config, Exclusivity, Failback, Group, Name, Path, Resource, SplitBrain, Timing, ranked,
-};
+use kodo_engine::config::{Config, Exclusivity, Group, Path, Resource, SplitBrain, ranked};
 use kodo_engine::reload::Unfit;
 use kodo_engine::surface::{
     Ack, Command, Effect, Event, Fatal, Health, MemberState, Reason, Refusal, Reject, Report,
 };
 use kodo_engine::witness::{Codec, Granter};
-use kodo_engine::{
-    BootId, Engine, GroupId, Key, NodeId, NodeSet, PathId, ResourceId, limits, timing,
-};
+use kodo_engine::{BootId, Engine, GroupId, NodeId, NodeSet, PathId, ResourceId, timing};
+
+pub(crate) use crate::pair::name;
 
 pub(crate) const LAN: PathId = PathId(0);
 pub(crate) const CROSSOVER: PathId = PathId(1);
@@ -42,78 +40,15 @@ pub(crate) fn ms(n: u64) -> Duration {
     Duration::from_millis(n)
 }
 
-pub(crate) fn name(text: &str) -> Name {
-    text.try_into().expect("short")
-}
-
 /// The pair of most tests: `default` profile, lan + crossover + serial, group www of a service and
 /// a VIP, node1 preferred, failback auto.
 pub(crate) fn pair(me: u8) -> Config {
-    let path = |what: &str, budget, public| Path {
-        name: name(what),
-        keepalive: ms(100),
-        budget,
-        public,
-        ends: NodeSet::first(2),
-    };
-    let resource = |what: &str, exclusivity| Resource {
-        name: name(what),
-        exclusivity,
-        spec_hash: 0,
-        starts_early: false,
-        start_timeout: ms(5000),
-        stop_timeout: ms(5000),
-    };
-    let release = ms(100);
-    Config {
-        cluster_id: 77,
-        file_hash: 1,
-        keys: [Key([7; 32])].into_iter().collect(),
-        me: NodeId(me),
-        nodes: ["node1", "node2"].map(name).into_iter().collect(),
-        votes: [1, 1].into_iter().collect(),
-        timing: Timing {
-            keepalive: ms(100),
-            warntime: ms(250),
-            deadtime: ms(500),
-            initdead: ms(2000),
-            linkwait: ms(1000),
-            lease: timing::largest_lease(ms(500), release).expect("fits"),
-            release,
-            guard: ms(2500),
-        },
-        split_brain: SplitBrain::Accept,
-        witness_key: None,
-        witness_id: None,
-        pings: false,
-        paths: [
-            path("lan", limits::FRAME, true),
-            path("crossover", limits::FRAME, false),
-            path("serial", 240, false),
-        ]
-        .into_iter()
-        .collect(),
-        resources: [resource("web", Exclusivity::Shared), resource("vip", Exclusivity::Gated)]
-            .into_iter()
-            .collect(),
-        groups: [Group {
-            failback: Failback::Auto,
-            failure_timeout: ms(60_000),
-            ..Group::new(
-                name("www"),
-                [WEB, VIP].into_iter().collect(),
-                ranked(2, &[NodeId(0), NodeId(1)]),
-            )
-        }]
-        .into_iter()
-        .collect(),
-        capacity: (0..2).map(|_| 0).collect(),
-        colocations: Default::default(),
-        orders: Default::default(),
-        quarantine: None,
-        keeps_state: false,
-        smaller: None,
-    }
+    let mut config = Config { cluster_id: 77, file_hash: 1, ..crate::pair::config(me) };
+    let crossover = Path { name: name("crossover"), public: false, ..config.paths[0].clone() };
+    config.paths.insert(1, crossover).expect("fits");
+    config.resources[VIP.index()].name = name("vip");
+    config.timing.lease = timing::largest_lease(ms(500), config.timing.release).expect("fits");
+    config
 }
 
 /// How one resource behaves on one machine.

@@ -1,7 +1,7 @@
 //! The problems of a group.
 
-use crate::wording::seconds;
 use crate::{AddressConflict, BarCause, Group, GroupState, Problem, Reason, Status};
+use kodo_settings::time::span;
 
 pub(super) fn check_group(
     status: &Status,
@@ -98,7 +98,7 @@ fn barred(status: &Status, group: &Group, node: &str) -> Option<String> {
         }
         Some((BarCause::Failure, left)) => format!(
             "it failed there; fix the cause, then `kodo cleanup {name}`, or wait {}",
-            seconds(left.unwrap_or(0))
+            span(left.unwrap_or(0))
         ),
         Some((BarCause::Watchdog, _)) => {
             "it is guarded, and the watchdog there fires too late, or there is none".to_owned()

@@ -1,17 +1,17 @@
 //! The problems of a node, of its witness, and of its quorum.
 
-use crate::wording::seconds;
 use crate::{
     ClusterRole, DegradedBond, Disk, Holdup, Node, NodeHealth, PathState, Problem, Reason, Status,
     Witness, WitnessWord,
 };
+use kodo_settings::time::span;
 
 /// Why the witness could not decide the next split, if so.
 pub(super) fn witness(witness: &Witness) -> Option<String> {
     let address = &witness.address;
     if !witness.reachable {
         let since =
-            witness.since_ms.map_or("yet".to_owned(), |since| format!("for {}", seconds(since)));
+            witness.since_ms.map_or("yet".to_owned(), |since| format!("for {}", span(since)));
         return Some(format!(
             "the witness {address} has not answered {since}: if half of the nodes fail, the rest has no quorum"
         ));
@@ -37,7 +37,7 @@ pub(super) fn check_node(status: &Status, node: &Node, concerns: &mut Vec<Proble
     match (node.role, node.silent_ms) {
         (ClusterRole::Dead, None) => report(Reason::NodeAbsent, "has sent no heartbeat yet"),
         (ClusterRole::Dead, Some(silent)) => {
-            report(Reason::NodeAbsent, &format!("is dead: silent for {}", seconds(silent)));
+            report(Reason::NodeAbsent, &format!("is dead: silent for {}", span(silent)));
         }
         (ClusterRole::Observer, _) => {
             report(

@@ -2,11 +2,11 @@
 
 use kodo_node::io;
 
-use crate::wording::seconds;
 use crate::{
     Bytes, CopyState, Disk, Group, Problem, Reason, RecordState, ReplicaRisk, Status, Volume,
     VolumeKind,
 };
+use kodo_settings::time::span;
 
 pub(super) fn check_volume(
     status: &Status,
@@ -29,7 +29,7 @@ impl Volume {
     #[must_use]
     pub fn generation(&self) -> String {
         let since = match self.apart_ms {
-            Some(apart) => format!("in the last {}", seconds(apart)),
+            Some(apart) => format!("in the last {}", span(apart)),
             None => "since before its node booted".to_owned(),
         };
         format!("up to {} changed {since}", Bytes(self.differing))

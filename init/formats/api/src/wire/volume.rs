@@ -9,7 +9,7 @@ use kodo_node::status::VolumeStatus;
 use serde::{Deserialize, Serialize};
 
 use crate::from_node::ms;
-use crate::wording::seconds;
+use kodo_settings::time::span;
 
 /// A volume or synced directory on the node that answers.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -230,7 +230,7 @@ impl From<io::Resync> for Resync {
 impl fmt::Display for Resync {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} % done", self.done)?;
-        self.left_ms.map_or(Ok(()), |left| write!(f, ", {} left", seconds(left)))
+        self.left_ms.map_or(Ok(()), |left| write!(f, ", {} left", span(left)))
     }
 }
 

@@ -6,7 +6,7 @@ use kodo_sealed::bundle::Bundle;
 
 use crate::cluster::Cluster;
 use crate::diagnostic::Diagnostic;
-use crate::shared::secrets::{FileKind, Loader};
+use crate::shared::secrets::{FileKind, LoadError, Loader};
 
 impl Cluster {
     /// Reads a cluster file and the files that it names.
@@ -61,7 +61,9 @@ impl Cluster {
                     &bundle.others.get(path).cloned()
                 }
             };
-            content.clone().ok_or_else(|| "it is not in the bundle".to_owned())
+            content
+                .clone()
+                .ok_or_else(|| LoadError::Unreadable("it is not in the bundle".to_owned()))
         };
         Cluster::parse(file, &bundle.text, &load)
     }

@@ -106,6 +106,7 @@ pub(crate) fn read(
                 .help("keep `tokens_file`, so that the cluster file contains no secret");
         }
         let read = load(FileKind::Tokens, file.get_ref())
+            .map_err(String::from)
             .map_err(|why| format!("it cannot be read: {why}"))
             .and_then(|text| secrets::parse_tokens(&text));
         match read {

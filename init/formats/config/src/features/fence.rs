@@ -209,6 +209,7 @@ fn secret(
         }
         (None, Some(file)) => {
             let read = load(FileKind::Password, file.get_ref())
+                .map_err(String::from)
                 .map_err(|why| format!("it cannot be read: {why}"))
                 .and_then(|text| password::read(&text));
             match read {

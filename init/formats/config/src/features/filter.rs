@@ -260,7 +260,8 @@ pub(crate) fn read(
             &head,
             format!("the rules take {} kB, and a node has room for {}", bytes >> 10, RULES >> 10),
         )
-        .help("combine rules: each takes lists of networks and ranges of ports");
+        .help("combine rules: each takes lists of networks and ranges of ports")
+        .is_filter_full = true;
     }
 }
 

@@ -27,15 +27,48 @@ const ID: &str = "id ";
 
 /// Returns the text of a file that the cluster file names, or why it cannot be read. The path is
 /// the one in the cluster file.
-pub type Loader<'a> = &'a dyn Fn(FileKind, &str) -> Result<String, String>;
+pub type Loader<'a> = &'a dyn Fn(FileKind, &str) -> Result<String, LoadError>;
+
+/// Why a [`Loader`] does not return a file.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LoadError {
+    /// It does not read the file on purpose, so the parser skips the file's checks.
+    LeftOut,
+    /// The file cannot be read, for this reason.
+    Unreadable(String),
+}
+
+impl From<String> for LoadError {
+    fn from(why: String) -> LoadError {
+        LoadError::Unreadable(why)
+    }
+}
+
+impl From<LoadError> for String {
+    fn from(error: LoadError) -> String {
+        match error {
+            LoadError::LeftOut => "it was left out".to_owned(),
+            LoadError::Unreadable(why) => why,
+        }
+    }
+}
+
+/// The loader for a cluster file that names no other file.
+///
+/// # Errors
+/// Always.
+pub fn no_files(_: FileKind, _: &str) -> Result<String, LoadError> {
+    Err(LoadError::Unreadable("no such file".to_owned()))
+}
 
 /// A loader for files relative to the directory of the cluster file. It decodes them, so a
 /// byte-order mark never becomes part of a secret.
-pub fn beside(cluster_file: &Path) -> impl Fn(FileKind, &str) -> Result<String, String> {
+pub fn beside(cluster_file: &Path) -> impl Fn(FileKind, &str) -> Result<String, LoadError> {
     let directory = cluster_file.parent().map(Path::to_path_buf).unwrap_or_default();
-    move |kind, path| match path.strip_prefix(TIME_ZONE).filter(|_| kind == FileKind::Recipe) {
-        Some(name) => zone_rule(name),
-        None => text::read(&directory.join(path)),
+    move |kind, path| {
+        let zone = path.strip_prefix(TIME_ZONE).filter(|_| kind == FileKind::Recipe);
+        zone.map_or_else(|| text::read(&directory.join(path)), zone_rule)
+            .map_err(LoadError::Unreadable)
     }
 }
 
@@ -52,22 +85,18 @@ fn zone_rule(name: &str) -> Result<String, String> {
     Ok(String::from_utf8_lossy(rule).into_owned())
 }
 
-/// A loader's answer for a [`FileKind::Sealed`] that it does not read on purpose. That is not an
-/// error.
-pub(crate) const LEFT_OUT: &str = "it was left out";
-
 /// Placeholder content that a loader can return instead of reading the secret file at `path`.
 /// Different paths get different placeholders.
 ///
 /// # Errors
 /// For the kinds of files that have no placeholder. The parser then skips their checks.
-pub fn stand_in(secret: FileKind, path: &str) -> Result<String, String> {
+pub fn stand_in(secret: FileKind, path: &str) -> Result<String, LoadError> {
     let digits = hex(&sha256(path));
     match secret {
         FileKind::Key | FileKind::Witness => Ok(digits),
         FileKind::Tokens => Ok(format!("left-out {digits}")),
         FileKind::Password => Ok(digits[..16].to_owned()),
-        FileKind::Sealed | FileKind::Recipe => Err(LEFT_OUT.to_owned()),
+        FileKind::Sealed | FileKind::Recipe => Err(LoadError::LeftOut),
     }
 }
 

@@ -142,7 +142,7 @@ mod tests {
     fn written_times_become_those_of_the_profile() {
         let times = |more: &str| {
             let text = include_str!("../../../../../image/examples/web.toml").to_owned() + more;
-            let cluster = Cluster::parse("", &slowed(&text).unwrap(), &|_, _| Err(String::new()));
+            let cluster = Cluster::parse("", &slowed(&text).unwrap(), &crate::no_files);
             let timing = cluster.unwrap().timing;
             [timing.keepalive, timing.warntime, timing.deadtime, timing.lease, timing.release]
                 .map(|time| time.as_millis())

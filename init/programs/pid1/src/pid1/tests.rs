@@ -5,6 +5,7 @@ mod new_file;
 
 use std::net::IpAddr;
 use std::os::fd::OwnedFd;
+use std::sync::LazyLock;
 use std::time::Duration;
 
 use kodo_api::Reason;
@@ -30,11 +31,12 @@ use kodo_sys::poll::Ready;
 use kodo_sys::seqpacket::{self, Channel};
 use kodo_sys::signal::{Signal, SignalFd};
 use kodo_sys::{AsFd, clock, link, netlink};
+use kodo_tests_support::cluster::NODES;
 
 use super::processes::{Heard, Processes, receive, send};
 use super::{OWN_TOKEN, Parts, Pid1, supervise};
 
-const CLUSTER: &str = r#"
+const HEAD: &str = r#"
 schema = 1
 [cluster]
 name = "web"
@@ -44,25 +46,8 @@ split_brain = "accept"
 [[admin.token]]
 name = "ada"
 sha256 = "f1949bfbff34061457ffa7ce51d172d8a25882868e9ef2a472ff9bc525a098f3"
-[[node]]
-name = "node1"
-[[node.nic]]
-role = "lan"
-mac = "52:54:00:00:01:01"
-address = ["192.168.0.18/24"]
-[[node.nic]]
-role = "crossover"
-mac = "52:54:00:00:01:02"
-[[node]]
-name = "node2"
-[[node.nic]]
-role = "lan"
-mac = "52:54:00:00:02:01"
-address = ["192.168.0.19/24"]
-[[node.nic]]
-role = "crossover"
-mac = "52:54:00:00:02:02"
 "#;
+static CLUSTER: LazyLock<String> = LazyLock::new(|| [HEAD, NODES].concat());
 
 /// The same file, with a state partition for the node.
 fn with_disk() -> String {
@@ -71,7 +56,7 @@ fn with_disk() -> String {
 }
 
 fn gathered(text: &str) -> (Bundle, Cluster) {
-    Cluster::gather("test", text, &|_, _| Err("there is none".to_owned())).unwrap()
+    Cluster::gather("test", text, &kodo_config::no_files).unwrap()
 }
 
 /// The active state of an image without service files.
@@ -92,7 +77,7 @@ struct Bench {
 
 impl Bench {
     fn new() -> Bench {
-        Bench::of(CLUSTER, None)
+        Bench::of(&CLUSTER, None)
     }
 
     fn of(file: &str, disk: Option<Channel>) -> Bench {

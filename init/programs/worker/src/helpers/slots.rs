@@ -116,7 +116,7 @@ impl Helper {
                 self.change(BootDisk::confirm)?;
                 return self.send_state();
             }
-            ToSlots::RollBack(reason) => return self.roll_back(reason),
+            ToSlots::RollBack { reason, output } => return self.roll_back(reason, output),
         };
         // The state comes first, so that a status after the answer shows the change.
         self.send_state()?;
@@ -135,8 +135,8 @@ impl Helper {
         Ok(result.ok().flatten())
     }
 
-    fn roll_back(&mut self, reason: String) -> Result<()> {
-        match self.change(|disk| disk.roll_back(reason))? {
+    fn roll_back(&mut self, reason: String, output: String) -> Result<()> {
+        match self.change(|disk| disk.roll_back(reason, output))? {
             Some(true) => self.send_state().and_then(|()| self.pid1.send(&FromSlots::RolledBack)),
             Some(false) => self.trouble("cannot roll back: the other slot is empty".to_owned()),
             None => Ok(()),

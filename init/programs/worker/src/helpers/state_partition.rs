@@ -177,7 +177,7 @@ mod tests {
     #[test]
     #[ignore = "needs direct I/O"]
     fn partitions_of_earlier_releases_open_whole() {
-        let cluster = Cluster::parse("", CLUSTER, &|_, _| Err(String::new())).unwrap();
+        let cluster = Cluster::parse("", CLUSTER, &kodo_config::no_files).unwrap();
         let image = files::image(cluster.file_hash(), &files::Digests::new());
         let mut found = Vec::new();
         for release in kodo_tests_released::all() {

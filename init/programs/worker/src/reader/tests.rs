@@ -1,12 +1,15 @@
 //! Tests of the reader with good and bad files, sealed as operators seal them.
 
+use std::sync::LazyLock;
+
 use kodo_config::{Bundle, Cluster};
 use kodo_sealed::files::{Digests, File, Listing};
 use kodo_sealed::manifest::Manifest;
+use kodo_tests_support::cluster::{NODES, WEB};
 
 use super::*;
 
-const FILE: &str = r#"
+const HEAD: &str = r#"
 schema = 1
 [cluster]
 name = "web"
@@ -15,35 +18,8 @@ profile = "lab"
 split_brain = "accept"
 [admin]
 tokens_file = "tokens"
-[[node]]
-name = "node1"
-[[node.nic]]
-role = "lan"
-mac = "52:54:00:00:01:01"
-address = ["192.168.0.18/24"]
-[[node.nic]]
-role = "crossover"
-mac = "52:54:00:00:01:02"
-[[node]]
-name = "node2"
-[[node.nic]]
-role = "lan"
-mac = "52:54:00:00:02:01"
-address = ["192.168.0.19/24"]
-[[node.nic]]
-role = "crossover"
-mac = "52:54:00:00:02:02"
-[[service]]
-name = "web"
-kind = "builtin"
-port = 80
-[[vip]]
-name = "vip"
-address = "192.168.0.33/24"
-[[group]]
-name = "www"
-members = ["web", "vip"]
 "#;
+static FILE: LazyLock<String> = LazyLock::new(|| [HEAD, NODES, WEB].concat());
 
 const OLD: &str = "00112233445566778899aabbccddeeff00112233445566778899aabbccddeeff";
 const NEW: &str = "ffeeddccbbaa99887766554433221100fedcba9876543210fedcba9876543210";
@@ -92,7 +68,7 @@ fn node1(image: Running, running: Running) -> Known {
 
 /// The result on node1 of a changed file, with other keys if `new` differs from `old`.
 fn made(change: (&str, &str), old: &str, new: &str) -> Outcome<Made> {
-    let known = node1(running(FILE, old), running(FILE, old));
+    let known = node1(running(&FILE, old), running(&FILE, old));
     assert!(FILE.contains(change.0));
     let (bundle, next) = gathered(&FILE.replace(change.0, change.1), new);
     let sealed = bundle.seal(&next.keys[0], &[known.active.file], [1; 12]);
@@ -123,9 +99,9 @@ fn a_file_that_the_node_can_run() {
     );
 
     // Change it back: the removed service keeps its entry, which is empty now.
-    let (bundle, old) = gathered(FILE, "old");
+    let (bundle, old) = gathered(&FILE, "old");
     let sealed = bundle.seal(&old.keys[0], &[made.config.engine.file_hash], [2; 12]).unwrap();
-    let known = node1(running(FILE, "old"), keeps);
+    let known = node1(running(&FILE, "old"), keeps);
     let made = read(&known, sealed, Source::Operator).unwrap().read;
     assert_eq!(made.duties.services.len(), 2);
     assert_eq!(made.duties.services[1], None);
@@ -171,10 +147,10 @@ fn keys_change_in_three_steps_and_in_no_other_way() {
 
 #[test]
 fn a_file_that_is_none_is_told_with_its_lines() {
-    let known = node1(running(FILE, "old"), running(FILE, "old"));
+    let known = node1(running(&FILE, "old"), running(&FILE, "old"));
     let key = &known.image.config.engine.keys[0];
     // This `kodo` cannot make such a bundle from a file, but a newer one may.
-    let (bundle, _) = gathered(FILE, "old");
+    let (bundle, _) = gathered(&FILE, "old");
     let mut bytes = bundle.to_bytes();
     let name = b"name = \"node2\"";
     let at = bytes.windows(name.len()).position(|bytes| bytes == name);
@@ -215,9 +191,9 @@ fn parts_of(known: &Known, made: &Made) -> Vec<(Part, Vec<u8>)> {
 
 #[test]
 fn an_update_is_kept_for_nodes_of_one_image() {
-    let image = || running(FILE, "old+new");
+    let image = || running(&FILE, "old+new");
     let port = |number: &str| FILE.replace("port = 80", &format!("port = {number}"));
-    let before = node1(image(), running(FILE, "new+old"));
+    let before = node1(image(), running(&FILE, "new+old"));
     let (bundle, next) = gathered(&port("81"), "new+old");
     let sealed = bundle.clone().seal(&next.keys[0], &[before.active.file], [1; 12]);
     let made = read(&before, sealed.unwrap(), Source::Operator).unwrap();
@@ -240,7 +216,7 @@ fn an_update_is_kept_for_nodes_of_one_image() {
         assert!(why.contains("another image"), "{why}");
     }
     // A recorded update has a lower number than the active one.
-    let mut newer = node1(image(), running(FILE, "new+old"));
+    let mut newer = node1(image(), running(&FILE, "new+old"));
     newer.active.number = 2;
     let update = Update {
         number: Some(1),
@@ -256,14 +232,14 @@ fn an_update_is_kept_for_nodes_of_one_image() {
 fn old_key_opens_no_update_of_a_rotation() {
     for (from, to) in [("old", "old+new"), ("old+new", "new+old"), ("new+old", "new")] {
         let for_peers = |image| {
-            let before = node1(running(FILE, image), running(FILE, from));
-            let (bundle, next) = gathered(FILE, to);
+            let before = node1(running(&FILE, image), running(&FILE, from));
+            let (bundle, next) = gathered(&FILE, to);
             let sealed = bundle.seal(&next.keys[0], &[before.active.file], [1; 12]);
             let made = read(&before, sealed.unwrap(), Source::Operator).unwrap();
             parts_of(&before, &made).remove(0).1
         };
         let opens = |image, keys| {
-            let node = node1(running(FILE, image), running(FILE, keys));
+            let node = node1(running(&FILE, image), running(&FILE, keys));
             read(&node, for_peers(image), Source::Peer).is_ok()
         };
         assert!(!opens("old", "old"), "{to}: a retired disk");
@@ -275,8 +251,8 @@ fn old_key_opens_no_update_of_a_rotation() {
 #[test]
 fn old_key_of_the_image_opens_only_the_own_disk() {
     for keys in ["old+new", "new+old", "new"] {
-        let known = node1(running(FILE, "old"), running(FILE, keys));
-        let (bundle, old) = gathered(FILE, "old");
+        let known = node1(running(&FILE, "old"), running(&FILE, keys));
+        let (bundle, old) = gathered(&FILE, "old");
         let update = Update::without_files(9, &bundle);
         let sealed = update.keep(&old.keys[0], known.active.image, [1; 12]).unwrap();
         assert!(read(&known, sealed.clone(), Source::Peer).is_err(), "{keys}");
@@ -582,7 +558,7 @@ fn node_with_a_higher_number_takes_a_newer_version() {
 #[test]
 fn previous_version_has_its_settings_until_another_change() {
     let previous = |[_, for_nodes]: [Vec<u8>; 2]| {
-        let key = kodo_sealed::peer_key(&gathered(FILE, "old").1.keys);
+        let key = kodo_sealed::peer_key(&gathered(&FILE, "old").1.keys);
         let mut history = Manifest::kept_for_any_image(for_nodes, &[key]).unwrap().history;
         history.services.remove("web").unwrap().previous.unwrap()
     };

@@ -5,8 +5,7 @@ use std::net::{IpAddr, SocketAddr};
 
 use kodo_admin::{AdminConfig, Name, Others, Proxies, Token};
 use kodo_api::{Balancer, MemberInfo, Server, ServerState};
-use kodo_config::cluster::TokenRole;
-use kodo_config::cluster::{Cluster, NicRole, Node, Proxy, Service};
+use kodo_config::cluster::{Cluster, NicRole, Node, Proxy, Service, TokenRole};
 use kodo_config::{monitoring, secrets};
 use kodo_sealed::{local_token, member_token, report_key};
 
@@ -149,7 +148,7 @@ mod tests {
     #[test]
     fn api_process_does_not_get_the_cluster_key() {
         let text = include_str!("../../../../../image/examples/web.toml");
-        let cluster = Cluster::parse("", text, &|_, _| Err(String::new())).unwrap();
+        let cluster = Cluster::parse("", text, &kodo_config::no_files).unwrap();
         let settings = postcard::to_allocvec(&admin(&cluster, 0).unwrap()).unwrap();
         let key = &cluster.keys[0].0;
         for form in [key, secrets::hex(key).as_bytes()] {

@@ -176,7 +176,7 @@ mod tests {
     fn example(name: &str, (old, new): (&str, &str)) -> Cluster {
         let path = format!("{}/../../../image/examples/{name}.toml", env!("CARGO_MANIFEST_DIR"));
         let text = std::fs::read_to_string(path).unwrap().replacen(old, new, 1);
-        Cluster::parse("", &text, &|_, _| Err(String::new())).unwrap()
+        Cluster::parse("", &text, &kodo_config::no_files).unwrap()
     }
 
     #[test]

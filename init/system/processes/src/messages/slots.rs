@@ -25,7 +25,7 @@ pub enum ToSlots {
     Confirm,
     /// The running image failed for this reason: boot the previous one next. Answered by
     /// `RolledBack`, unless the previous image is gone.
-    RollBack(String),
+    RollBack { reason: String, output: String },
 }
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -59,12 +59,6 @@ pub struct State {
 pub struct Failed {
     pub image: String,
     pub reason: String,
-}
-
-impl Failed {
-    /// Splits the stored reason, `defect (output)`, into the defect and the services' output.
-    pub fn parts(&self) -> (&str, &str) {
-        let (defect, output) = self.reason.split_once(" (").unwrap_or((&self.reason, ""));
-        (defect, output.strip_suffix(')').unwrap_or(output))
-    }
+    /// The last lines that its services printed.
+    pub output: String,
 }

@@ -182,7 +182,7 @@ fn compare(bench: &Bench, seed: u64, tally: &mut Tally) {
             });
         }
     }
-    let cluster = Cluster::parse("cluster.toml", &imported.text, &|_, _| Err(String::new()))
+    let cluster = Cluster::parse("cluster.toml", &imported.text, &kodo_config::no_files)
         .expect("a cluster file");
     if cluster.nodes[0].nics.iter().all(|nic| !nic.forward) {
         // No rule shows that the old machine was a router.

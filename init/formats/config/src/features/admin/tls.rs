@@ -8,7 +8,7 @@ use toml::Spanned;
 use crate::cluster::{Node, Tls};
 use crate::diagnostic::Sink;
 use crate::shared::check::value;
-use crate::shared::secrets::{FileKind, LEFT_OUT, Loader};
+use crate::shared::secrets::{FileKind, LoadError, Loader};
 use crate::shared::value::{Choice, Text};
 
 pub(crate) use kodo_settings::admin::{TlsMode, TokenRole};
@@ -67,16 +67,13 @@ impl Tls {
         if self.mode == TlsMode::Off {
             return;
         }
-        let read = |node: &Node| {
-            let path = self.path(&node.name);
-            load(FileKind::Sealed, &path).map_err(|why| format!("{path}: {why}"))
-        };
-        let all: Vec<_> = nodes.iter().map(read).collect();
-        if let Some(why) =
-            all.iter().find_map(|read| read.as_ref().err()).filter(|why| !why.ends_with(LEFT_OUT))
+        let paths: Vec<_> = nodes.iter().map(|node| self.path(&node.name)).collect();
+        let all: Vec<_> = paths.iter().map(|path| load(FileKind::Sealed, path)).collect();
+        if let Some((path, Err(LoadError::Unreadable(why)))) =
+            paths.iter().zip(&all).find(|(_, read)| read.is_err())
         {
             sink.warning(&self.place, "a node has no certificate, so no image can be built")
-                .because(why.clone())
+                .because(format!("{path}: {why}"))
                 .help("run `kodo keygen --tls FILE`, or put the site's own there, with its key");
         }
         self.certificates = all.into_iter().map(|read| read.ok().map(Secret::from)).collect();

@@ -129,7 +129,7 @@ mod tests {
         let pair = include_str!("../../../tests/cases/pair.toml")
             .replace("[cluster]\n", "[cluster]\nboot_range = \"10.0.0.40-10.0.0.50\"\n");
         let warns = |text: &str| {
-            let cluster = Cluster::parse("pair.toml", text, &|_, _| Err("none".into())).unwrap();
+            let cluster = Cluster::parse("pair.toml", text, &crate::no_files).unwrap();
             cluster.notes.iter().any(|note| note.message.starts_with("every x86 machine"))
         };
         assert!(!warns(&pair));

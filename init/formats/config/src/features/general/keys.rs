@@ -78,7 +78,7 @@ pub(crate) fn read(
         }
         (None, Some(file)) => {
             let read = load(secret, file.get_ref())
-                .map_err(|why| format!("it cannot be read: {why}"))
+                .map_err(|why| format!("it cannot be read: {}", String::from(why)))
                 .and_then(|text| secrets::parse_keys(&text));
             (file.span(), read)
         }

@@ -13,7 +13,7 @@ use crate::diagnostic::Sink;
 use crate::shared::check::{port, take};
 use crate::shared::entry::Entry;
 use crate::shared::password;
-use crate::shared::secrets::{FileKind, LEFT_OUT, Loader};
+use crate::shared::secrets::{FileKind, LoadError, Loader};
 use crate::shared::value::{Name, Text};
 
 /// The most tables of one kind. Each costs a node a thread.
@@ -137,10 +137,8 @@ impl<'r, 's> Reader<'r, 's> {
 
     fn text(&mut self, file: &Spanned<String>) -> Option<String> {
         let path = file.get_ref();
-        let text = (self.load)(FileKind::Sealed, path).map_err(|why| {
-            if why == LEFT_OUT {
-                return;
-            }
+        let text = (self.load)(FileKind::Sealed, path).map_err(|error| {
+            let LoadError::Unreadable(why) = error else { return };
             self.sink
                 .error(file, format!("{path:?} cannot be read: {why}"))
                 .help("write the file's path, relative to the cluster file");

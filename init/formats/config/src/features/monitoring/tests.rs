@@ -14,7 +14,7 @@ const USER: &str = "[[snmp.user]]\nname = \"u\"\npassword_file = \"secret\"\n";
 fn parse(tables: &str, secret: &str) -> Result<Cluster, String> {
     let load = |kind, _: &str| match kind {
         FileKind::Sealed => Ok(secret.to_owned()),
-        _ => Err("no such file".to_owned()),
+        _ => Err("no such file".to_owned().into()),
     };
     let cluster = Cluster::parse("web.toml", &format!("{BASE}\n{tables}"), &load);
     cluster.map_err(|errors| errors.iter().map(ToString::to_string).collect())

@@ -255,7 +255,7 @@ mod tests {
         let (head, rest) = FILE.split_once("[[service]]").unwrap();
         let (_, tail) = rest.split_once("[[vip]]").unwrap();
         let text = format!("{head}[[service]]\nname = \"web\"\n{words}\n[[vip]]{tail}");
-        let cluster = Cluster::parse("web.toml", &text, &|_, _| Err("there is none".into()));
+        let cluster = Cluster::parse("web.toml", &text, &crate::no_files);
         let cluster = cluster.unwrap_or_else(|items| panic!("{words}: {}", items[0]));
         cluster.services[0].clone()
     }

@@ -9,7 +9,7 @@ use toml::Spanned;
 
 use super::words::is_variable;
 use crate::diagnostic::Sink;
-use crate::shared::secrets::{FileKind, LEFT_OUT, Loader};
+use crate::shared::secrets::{FileKind, LoadError, Loader};
 
 type Variables = BTreeMap<String, String>;
 
@@ -34,8 +34,10 @@ pub(crate) fn read(
             }
             return Some(variables);
         }
-        Err(why) if why == LEFT_OUT => return None,
-        Err(why) => (why, "name a UTF-8 text file, relative to the cluster file"),
+        Err(LoadError::LeftOut) => return None,
+        Err(LoadError::Unreadable(why)) => {
+            (why, "name a UTF-8 text file, relative to the cluster file")
+        }
         Ok(Err(why)) => {
             (why, "write one NAME=value in each line; a value in single quotes is taken literally")
         }

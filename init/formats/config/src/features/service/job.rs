@@ -82,7 +82,8 @@ pub(crate) fn max_age(
 
 /// Looks up the rule of a time zone.
 fn zone_rule(sink: &mut Sink<'_>, name: &Spanned<String>, load: Loader<'_>) -> Option<String> {
-    let rule = load(FileKind::Recipe, &format!("{TIME_ZONE}{}", name.get_ref()));
+    let rule =
+        load(FileKind::Recipe, &format!("{TIME_ZONE}{}", name.get_ref())).map_err(String::from);
     let checked = rule.and_then(|rule| Schedule::parse("@daily")?.in_zone(&rule).map(|_| rule));
     let help = "write a name such as \"Europe/Berlin\"; this host needs the package tzdata for it";
     let refuse = |why| _ = sink.error(name, "this time zone is unknown").because(why).help(help);

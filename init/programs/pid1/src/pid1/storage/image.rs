@@ -11,7 +11,7 @@ use kodo_node::io::{Halt, Input, Request, Token};
 use kodo_node::status::Status;
 use kodo_processes::Process;
 use kodo_processes::admin::{FromNode, ImageStep};
-use kodo_processes::slots::{FromSlots, State, ToSlots};
+use kodo_processes::slots::{Failed, FromSlots, State, ToSlots};
 use kodo_settings::image::Uploads;
 use kodo_sys::{AsFd, clock};
 
@@ -105,8 +105,7 @@ impl Pid1 {
                 Some((Class::INFO, format!("image {image} is confirmed")))
             }
             (_, Some(failed)) if found => {
-                let image = &failed.image;
-                let (reason, _) = failed.parts();
+                let Failed { image, reason, .. } = failed;
                 Some((
                     Reason::Rollback.raised(),
                     format!("rolled back from image {image}: {reason}"),
@@ -134,9 +133,11 @@ impl Pid1 {
             None => (self.storage.image.served.clone()?, served),
         };
         let node = self.plan.node.clone();
-        let rollback = state.failed.map(|failed| {
-            let (reason, output) = failed.parts();
-            Rollback { node, reason: reason.into(), output: output.into(), image: failed.image }
+        let rollback = state.failed.map(|Failed { image, reason, output }| Rollback {
+            node,
+            image,
+            reason,
+            output,
         });
         Some(Slots {
             image,
@@ -243,13 +244,15 @@ impl Pid1 {
             }
             Some(Verdict::Keep) => disk.judge = None,
             Some(Verdict::RollBack(defect)) => {
-                let mut reason = defect.to_string();
-                if matches!(defect, Defect::Failed(_)) && !disk.output.is_empty() {
-                    reason += &format!(" ({})", disk.output.join(" | "));
-                }
+                let reason = defect.to_string();
+                let output = if matches!(defect, Defect::Failed(_)) {
+                    disk.output.join(" | ")
+                } else {
+                    String::new()
+                };
                 let text = format!("rolling back to the previous image: {defect}");
                 disk.judge = None;
-                let verdict = disk.verdict.insert(ToSlots::RollBack(reason));
+                let verdict = disk.verdict.insert(ToSlots::RollBack { reason, output });
                 let _ = self.processes.send(Process::Slots, verdict);
                 self.note(&Reason::Rollback.raised(), &text);
             }

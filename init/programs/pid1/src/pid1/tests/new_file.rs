@@ -38,7 +38,7 @@ impl Bench {
     /// Sends a changed file and returns the channel of its reader, and the file's hash.
     fn sent(&mut self, change: (&str, &str)) -> (Sent, u64) {
         let admin = self.admin();
-        let (_, old) = gathered(CLUSTER);
+        let (_, old) = gathered(&CLUSTER);
         let (bundle, new) = gathered(&CLUSTER.replace(change.0, change.1));
         let sealed = bundle.seal(&new.keys[0], &[old.file_hash()], [1; 12]).unwrap();
         self.send(&admin, 7, &sealed);

@@ -1,5 +1,7 @@
 //! The text of the screen.
 
+use std::time::Duration;
+
 use kodo_engine::placement::{Nodes, State};
 use kodo_engine::{NodeId, NodeSet};
 use kodo_node::status::{Counters, MemberStatus, PathStatus, Stranger};

@@ -122,7 +122,7 @@ mod tests {
     #[test]
     fn open_connections_of_a_balancer_are_read() {
         let text = include_str!("../../../../../../image/examples/directors.toml");
-        let cluster = kodo_config::Cluster::parse("", text, &|_, _| Err(String::new())).unwrap();
+        let cluster = kodo_config::Cluster::parse("", text, &kodo_config::no_files).unwrap();
         let read = |to: &str, state: &str| {
             parse(
                 &format!("TCP C0A80032 9C40 {to} 0050 0A010015 1F90 {state}     899"),

@@ -59,7 +59,7 @@ fn check(setup: ServiceSetup) -> std::result::Result<(), String> {
 fn plan(key: u8, site: &[Content]) -> Plan {
     let text = include_str!("../../../../../../image/examples/services.toml");
     let cluster =
-        kodo_config::Cluster::parse("services.toml", text, &|_, _| Err(String::new())).unwrap();
+        kodo_config::Cluster::parse("services.toml", text, &kodo_config::no_files).unwrap();
     let starts =
         cluster.services.iter().map(|service| (service.name.clone(), Default::default())).collect();
     let setup = crate::setup::plan(&cluster, 0, &cluster.node("node1").unwrap(), &starts).unwrap();

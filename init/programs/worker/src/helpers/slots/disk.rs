@@ -74,7 +74,11 @@ impl BootDisk {
         self.block.change(|settings| {
             settings.next = None;
             let known = settings.failed.take().filter(|failed| failed.image == image);
-            settings.failed = known.or(Some(Failed { image, reason: NEVER_UP.to_owned() }));
+            settings.failed = known.or(Some(Failed {
+                image,
+                reason: NEVER_UP.to_owned(),
+                output: String::new(),
+            }));
         })
     }
 
@@ -218,7 +222,7 @@ impl BootDisk {
     }
 
     /// Makes GRUB boot the previous image. False if the other slot no longer has it.
-    pub(super) fn roll_back(&mut self, reason: String) -> Result<bool> {
+    pub(super) fn roll_back(&mut self, reason: String, output: String) -> Result<bool> {
         let running = self.running;
         let other = self.other();
         let (Some(image), Some(_)) = (self.images[running].clone(), &self.images[other]) else {
@@ -229,7 +233,7 @@ impl BootDisk {
             settings.good = other;
             settings.next = Some(running);
             settings.left = 0;
-            settings.failed = Some(Failed { image, reason });
+            settings.failed = Some(Failed { image, reason, output });
         })?;
         Ok(true)
     }

@@ -71,7 +71,11 @@ impl Settings {
             good: slot("good").unwrap_or(0),
             next: slot("next"),
             left: value("left").and_then(|left| left.parse().ok()).unwrap_or(0),
-            failed: failed.map(|(image, why)| Failed { image: image.into(), reason: why.into() }),
+            failed: failed.map(|(image, value)| {
+                let (reason, output) = value.split_once(" (").unwrap_or((value, ""));
+                let output = output.strip_suffix(')').unwrap_or(output);
+                Failed { image: image.into(), reason: reason.into(), output: output.into() }
+            }),
         }
     }
 
@@ -80,7 +84,9 @@ impl Settings {
         let good = slot(self.good);
         let next = self.next.map_or("", slot);
         let mut text = format!("good={good}\nnext={next}\nleft={}\n", self.left);
-        if let Some(Failed { image, reason }) = &self.failed {
+        if let Some(Failed { image, reason, output }) = &self.failed {
+            let reason =
+                if output.is_empty() { reason.clone() } else { format!("{reason} ({output})") };
             // The reason quotes a service. For GRUB a line ends a value, and a backslash escapes.
             let plain = |c: char| if matches!(c, ' '..='[' | ']'..='~') { c } else { '?' };
             let reason: String = reason.chars().map(plain).take(REASON).collect();

@@ -137,7 +137,9 @@ fn the_reason_of_a_rollback_survives_reboots_until_it_is_cleared() {
         if confirmed {
             disk.confirm().unwrap();
         }
-        assert!(disk.roll_back(format!("a=b \\\ngood=b\n{}", "ä".repeat(2000))).unwrap());
+        assert!(
+            disk.roll_back(format!("a=b \\\ngood=b\n{}", "ä".repeat(2000)), String::new()).unwrap()
+        );
         for _ in 0..2 {
             let (name, disk) = files.boot();
             assert_eq!((&*name, disk.state().trial), (OLD, Trial::Returned));

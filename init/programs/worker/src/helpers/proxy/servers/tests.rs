@@ -68,7 +68,7 @@ server = [{{ address = "10.9.9.1:3306" }}, {{ address = "10.9.9.2:3306", backup 
 "#
         );
         let text = include_str!("../../../../../../../image/examples/web.toml").to_owned() + &proxy;
-        let cluster = Cluster::parse("", &text, &|_, _| Err(String::new())).unwrap();
+        let cluster = Cluster::parse("", &text, &kodo_config::no_files).unwrap();
         let service = cluster.services.iter().find(|service| service.proxies_of.is_some()).unwrap();
         let mut instance =
             crate::setup::proxy::helper(&cluster, &cluster.nodes[0]).unwrap().remove(0);
