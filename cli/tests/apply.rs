@@ -8,8 +8,8 @@ use std::thread;
 
 use kodo_api::{FileRead, KeyStep};
 use kodo_config::files::{Digests, Listing};
-use kodo_config::{Bundle, Cluster, Update, secrets};
-use kodo_sealed::manifest::{AnyUpdate, Manifest};
+use kodo_config::{Bundle, ChangeSet, Cluster, secrets};
+use kodo_sealed::manifest::{AnyChangeSet, Manifest};
 use kodo_sealed::transfer::{self, Message, Range, Trial};
 use kodo_tests_support::mock::{self as mock, Request, Response};
 
@@ -129,8 +129,8 @@ fn serve(request: Request, state: &mut State) -> Response {
         "/v1/status" => (200, told(state)),
         "/v1/file" | "/v1/file/diff" => file(state, &body, path == "/v1/file"),
         "/v1/files/offer" => {
-            let update = AnyUpdate::open(body, &state.running.keys, state.running.file_hash());
-            let Ok(AnyUpdate::Listed(manifest)) = update else { panic!("{update:?}") };
+            let update = AnyChangeSet::open(body, &state.running.keys, state.running.file_hash());
+            let Ok(AnyChangeSet::Listed(manifest)) = update else { panic!("{update:?}") };
             state.files.as_mut().unwrap().offer(manifest);
             (200, "null".to_owned())
         }
@@ -191,20 +191,20 @@ fn file(state: &mut State, sealed: &[u8], stage: bool) -> (u16, String) {
     let old = &state.running;
     let update = match state.serves {
         // An older release opens updates like this.
-        None => Bundle::open(sealed, &old.keys, old.file_hash()).map(|bundle| Update {
+        None => Bundle::open(sealed, &old.keys, old.file_hash()).map(|bundle| ChangeSet {
             number: None,
             bundle,
             files: BTreeMap::new(),
         }),
         Some(ref mut serves) if state.files.is_some() => {
-            AnyUpdate::open(sealed.to_vec(), &old.keys, old.file_hash()).map(|update| {
+            AnyChangeSet::open(sealed.to_vec(), &old.keys, old.file_hash()).map(|update| {
                 if stage {
                     serves.insert("web".to_owned(), update.listing("web").unwrap().digest);
                 }
-                Update::without_files(update.number().unwrap(), update.bundle())
+                ChangeSet::without_files(update.number().unwrap(), update.bundle())
             })
         }
-        Some(_) => Update::open(sealed.to_vec(), &old.keys, old.file_hash()),
+        Some(_) => ChangeSet::open(sealed.to_vec(), &old.keys, old.file_hash()),
     };
     let read = update.map_err(|why| why.to_string()).and_then(|update| {
         if stage && let Some(serves) = &mut state.serves {

@@ -73,7 +73,7 @@ pub(crate) struct BootNode {
     pub(crate) serial: Vec<BootSerial>,
     /// Whether the node needs a hardware watchdog (`-device i6300esb` under QEMU).
     pub(crate) watchdog: bool,
-    /// GPT name of the partition that stores operators' orders. It may be on any disk.
+    /// GPT name of the partition that stores operators' commands. It may be on any disk.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub(crate) state_partition: Option<String>,
     /// GPT name of the partition for heartbeats, on a disk that the machines share.

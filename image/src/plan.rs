@@ -62,7 +62,7 @@ pub struct Plan {
     pub(crate) starts_others: bool,
     /// Machines store the keys themselves, and get none over the network.
     pub(crate) enrolled: bool,
-    /// Fail the build if the firmware of any network card is missing.
+    /// Fail the build if the firmware of any NIC is missing.
     pub(crate) all_firmware: bool,
     /// The image needs the program for SNMP, syslog and alerts.
     pub notifies: bool,
@@ -121,7 +121,7 @@ pub(crate) struct Machine {
     pub(crate) ports: Vec<BootPort>,
     pub(crate) serial: Vec<BootSerial>,
     pub(crate) watchdog: bool,
-    /// Name of the partition for operators' orders, if it has one.
+    /// Name of the partition for operators' commands, if it has one.
     pub(crate) state_partition: Option<String>,
     /// Name of the partition for heartbeats, if it has one.
     pub(crate) heartbeat_partition: Option<String>,

@@ -41,6 +41,7 @@ use crate::archive::{Entry, Node, Tree};
 use crate::error::{Error, Result};
 use crate::file::{File, placed};
 use crate::progress::Progress;
+use crate::root::recipes::RequestLog;
 use crate::secrets::Secrets;
 use crate::served;
 use crate::source::{Source, SourceKind};
@@ -340,8 +341,13 @@ fn overlay(wanted: &Wanted) -> Result<Tree> {
         link(&mut over, &root.layout.stored_at(from), to)?;
     }
     if let Some(recipe) = &root.recipe {
-        let files =
-            recipes::overlay(recipe, &wanted.base, &wanted.name, wanted.port, wanted.request_log)?;
+        let files = recipes::overlay(
+            recipe,
+            &wanted.base,
+            &wanted.name,
+            wanted.port,
+            if wanted.request_log { RequestLog::On } else { RequestLog::Off },
+        )?;
         if let Recipe::Directory(_) = recipe {
             inputs::search_overlay(&files, &wanted.secrets)?;
         }
@@ -494,7 +500,7 @@ fn executable(tree: &Tree, path: &str) -> Result<(), &'static str> {
     match entry.node {
         Node::File(_) if entry.mode & 0o111 != 0 => Ok(()),
         Node::File(_) => Err("it is not executable"),
-        _ => Err("it is no file"),
+        _ => Err("it is not a file"),
     }
 }
 

@@ -86,7 +86,7 @@ pub(crate) fn decode(body: &[u8]) -> Option<Body<'_>> {
 
 /// Heartbeats of which some parts have arrived.
 #[derive(Debug, Default)]
-pub(crate) struct Joiner {
+pub(crate) struct Reassembler {
     slots: Vec<Slot, { limits::JOINING }>,
     /// The slot that is taken next if all are in use: parts get lost.
     victim: usize,
@@ -101,7 +101,7 @@ struct Slot {
     bytes: [u8; limits::HEARTBEAT],
 }
 
-impl Joiner {
+impl Reassembler {
     /// Takes a part, in any order. Returns the heartbeat that it completes.
     pub(crate) fn join(&mut self, port: Port, part: Part<'_>) -> Option<&[u8]> {
         let of = (port, part.id, part.count);
@@ -145,7 +145,11 @@ mod tests {
         (0..=u8::MAX).cycle().skip(sender.into()).take(len).collect()
     }
 
-    fn join(joiner: &mut Joiner, payload: &[u8], position: usize) -> Option<std::vec::Vec<u8>> {
+    fn join(
+        joiner: &mut Reassembler,
+        payload: &[u8],
+        position: usize,
+    ) -> Option<std::vec::Vec<u8>> {
         let bytes = encode(payload, position, count(payload, limits::FRAME)).unwrap();
         let Some(Body::Part(part)) = decode(&bytes) else { panic!("not a part") };
         joiner.join(Port(0), part).map(<[u8]>::to_vec)
@@ -153,7 +157,7 @@ mod tests {
 
     #[test]
     fn interleaved_and_reordered_parts_of_all_peers_are_joined() {
-        let mut joiner = Joiner::default();
+        let mut joiner = Reassembler::default();
         let all = || (0..31).map(|sender| heartbeat(sender, limits::HEARTBEAT));
         for position in [2, 0] {
             assert!(all().all(|payload| join(&mut joiner, &payload, position).is_none()));
@@ -163,7 +167,7 @@ mod tests {
 
     #[test]
     fn lost_parts_do_not_block_later_heartbeats() {
-        let mut joiner = Joiner::default();
+        let mut joiner = Reassembler::default();
         for sender in 0..100 {
             assert_eq!(join(&mut joiner, &heartbeat(sender, 1300), 0), None);
         }

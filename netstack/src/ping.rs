@@ -27,9 +27,9 @@ pub(crate) struct Target {
     waiting: [Option<(u16, Now)>; limits::ECHOES],
     due: Option<Now>,
     /// Until when requests may have a longer interval, and that interval.
-    calm: (Now, Now),
+    slow_down: (Now, Now),
     /// The newest request came after the longer interval.
-    was_calm: bool,
+    was_slow: bool,
     echo: Option<u16>,
     answered: Option<Now>,
 }
@@ -47,8 +47,8 @@ impl Target {
             seq: 0,
             waiting: [None; limits::ECHOES],
             due: None,
-            calm: (Now::ZERO, config.interval),
-            was_calm: false,
+            slow_down: (Now::ZERO, config.interval),
+            was_slow: false,
             echo: None,
             answered: None,
         }
@@ -62,12 +62,12 @@ impl Target {
     /// wake-up.
     fn schedule(&self) -> Option<(Now, Now)> {
         let due = self.due?;
-        let (until, longer) = self.calm;
+        let (until, longer) = self.slow_down;
         let last = due.saturating_sub(self.interval);
         let is_answered = self.hop.is_known() && self.waiting[slot(self.seq)].is_none();
         let usual = if is_answered && last < until {
             (last + longer, longer / 2)
-        } else if self.was_calm {
+        } else if self.was_slow {
             // This makes up for the request that was left out.
             (last + self.interval / 2, Now::ZERO)
         } else {
@@ -78,8 +78,8 @@ impl Target {
     }
 
     /// Allows the longer `interval` between requests until `until`, as long as the target answers.
-    pub(crate) fn calm(&mut self, until: Now, interval: Now) {
-        self.calm = (until, interval);
+    pub(crate) fn slow_down(&mut self, until: Now, interval: Now) {
+        self.slow_down = (until, interval);
     }
 
     /// The port became usable or unusable. `anew` if it has another device now.
@@ -87,8 +87,8 @@ impl Target {
         if self.hop.link(up, anew) {
             self.echo = None;
             self.due = (up && self.hop.route.is_some()).then_some(now);
-            self.calm.0 = Now::ZERO;
-            self.was_calm = false;
+            self.slow_down.0 = Now::ZERO;
+            self.was_slow = false;
             self.timer(now);
         }
     }
@@ -107,8 +107,8 @@ impl Target {
         if self.schedule().is_none_or(|(due, early)| due > now.saturating_add(early)) {
             return;
         }
-        self.was_calm = now < self.calm.0
-            && self.calm.1 > self.interval
+        self.was_slow = now < self.slow_down.0
+            && self.slow_down.1 > self.interval
             && self.waiting[slot(self.seq)].is_none();
         self.due = Some(now.saturating_add(self.interval));
         self.hop.ask(now);

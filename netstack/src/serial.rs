@@ -90,7 +90,7 @@ impl Decoder {
         self.noise
     }
 
-    /// Sequences of bytes between two zeros that are no valid frame. Saturates.
+    /// Sequences of bytes between two zeros that are not a valid frame. Saturates.
     pub fn broken(&self) -> u32 {
         self.broken
     }

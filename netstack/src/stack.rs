@@ -13,7 +13,7 @@ use crate::announce::{Claimant, Sender, Vip};
 use crate::config::{Config, PortConfig};
 use crate::jitter::Jitter;
 use crate::packet::{self, Datagram, Packet};
-use crate::parts::{self, Joiner};
+use crate::parts::{self, Reassembler};
 use crate::ping::Target;
 use crate::selection::Selection;
 use crate::serial::{self, Decoder};
@@ -38,7 +38,7 @@ pub struct Stack {
     vips: VipTable,
     peers: Vec<Peer, { limits::PEERS }>,
     udp_port: u16,
-    joiner: Joiner,
+    joiner: Reassembler,
     targets: Vec<Target, { limits::TARGETS }>,
     witness: Option<Witness>,
     /// Hardware addresses of the other nodes, oldest first.
@@ -112,7 +112,7 @@ impl Stack {
             vips: VipTable::new(vips, announce_rate),
             peers,
             udp_port,
-            joiner: Joiner::default(),
+            joiner: Reassembler::default(),
             targets,
             witness,
             members: Deque::new(),
@@ -375,8 +375,8 @@ impl Stack {
 
     /// Pings the targets that answer at the longer `interval`, but only until `until`. A request
     /// goes out at that time at the latest.
-    pub fn calm_pings(&mut self, until: Now, interval: Now) {
-        self.targets.iter_mut().for_each(|target| target.calm(until, interval));
+    pub fn slow_down_pings(&mut self, until: Now, interval: Now) {
+        self.targets.iter_mut().for_each(|target| target.slow_down(until, interval));
     }
 
     /// When to call [`Stack::handle_timer`] next. `None` if no timer is running.

@@ -65,7 +65,7 @@ pub struct Counters {
     pub malformed: u32,
     /// Bytes on all serial lines that belong to no valid frame.
     pub noise: u32,
-    /// Sequences of bytes on all serial lines that are no valid frame.
+    /// Sequences of bytes on all serial lines that are not a valid frame.
     pub broken: u32,
     /// Heartbeats and questions that were refused, or replaced by newer ones before they were sent.
     pub unsent: u32,

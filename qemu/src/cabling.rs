@@ -37,7 +37,7 @@ pub(crate) struct MachineEnds {
     pub(crate) disk: Option<PathBuf>,
 }
 
-/// The cable end of a network card.
+/// The cable end of a NIC.
 pub(crate) struct NicEnd {
     pub(crate) mac: Mac,
     pub(crate) path: PathBuf,
@@ -138,7 +138,7 @@ impl Installer<'_> {
 
     fn bare(&self, n: usize, name: &str, node: &BootNode) -> MachineEnds {
         let nics = node.nics.iter().enumerate().map(|(nic, of)| NicEnd {
-            // A card needs a MAC address even if the node finds it by its PCI address.
+            // A NIC needs a MAC address even if the node finds it by its PCI address.
             mac: of.mac.unwrap_or(Mac([0x52, 0x54, 0x00, 0x6b, low_byte(n + 1), low_byte(nic)])),
             path: PathBuf::new(),
             plug: None,

@@ -143,8 +143,8 @@ mod tests {
         let text = |line: &'static str| log_line(line).unwrap().text;
         assert_eq!(text("kodo[ 3.1] info boot: a [b] 1.5[    3.133155] load x"), "boot: a [b] 1.5");
         assert_eq!(
-            text("kodo[ 3.1] info [1.5] is no stamp [ 2.25] either"),
-            "[1.5] is no stamp [ 2.25] either"
+            text("kodo[ 3.1] info [1.5] is not a stamp [ 2.25] either"),
+            "[1.5] is not a stamp [ 2.25] either"
         );
     }
 

@@ -16,7 +16,7 @@ pub enum Error {
     /// The cluster has no node, cable, VIP, … of this name. The list has the existing ones.
     #[error("no {0} is named `{1}`; there {known}", known = listed(.2))]
     Unknown(&'static str, String, Vec<String>),
-    /// A node, its machine or its API did not execute an order.
+    /// A node, its machine or its API did not execute a command.
     #[error("{0}: {1}")]
     Node(String, String),
     /// The host refused an operation.

@@ -85,7 +85,7 @@ fn left_at(lab: &Lab) -> String {
     format!("timeline, captures and consoles: {}\n", lab.dir().display())
 }
 
-/// Prints a text. A closed output is no error.
+/// Prints a text. A closed output is not an error.
 fn say(text: &str) {
     let mut out = std::io::stdout().lock();
     let _ = out.write_all(text.as_bytes()).and_then(|()| out.flush());

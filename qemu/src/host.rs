@@ -56,6 +56,14 @@ pub(crate) struct Host {
     stale: bool,
 }
 
+/// When a host asks for a MAC address.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Resolve {
+    /// Also for a known neighbour, which has stopped answering.
+    Again,
+    IfUnknown,
+}
+
 impl Host {
     /// Connects a host with these addresses (at most eight) to a plug.
     pub(crate) fn new(mac: Mac, plug: Plug, addresses: &[Cidr], seed: u64, now: LabTime) -> Self {
@@ -178,10 +186,9 @@ impl Host {
         Some(Duration::from_micros(micros))
     }
 
-    /// Asks the LAN who has an address, at most every [`ASK`]. With `again`, also for a known
-    /// neighbour: it has not answered for as long as a real host would wait.
-    pub(crate) fn resolve(&mut self, now: LabTime, ip: IpAddr, again: bool) {
-        if self.known.contains_key(&ip) && !again {
+    /// Asks the LAN who has an address, at most every [`ASK`].
+    pub(crate) fn resolve(&mut self, now: LabTime, ip: IpAddr, when: Resolve) {
+        if self.known.contains_key(&ip) && when == Resolve::IfUnknown {
             return;
         }
         let last = self.asked.get(&ip);
@@ -195,7 +202,7 @@ impl Host {
     pub(crate) fn send_via(&mut self, now: LabTime, hop: IpAddr, kind: EtherType, packet: &[u8]) {
         match self.known.get(&hop) {
             Some(&mac) => self.send_raw(frames::ethernet(self.mac, mac, kind, packet)),
-            None => self.resolve(now, hop, false),
+            None => self.resolve(now, hop, Resolve::IfUnknown),
         }
     }
 

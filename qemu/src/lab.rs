@@ -50,7 +50,7 @@ pub struct Lab {
     boot: Boot,
     ports: LoopbackPorts,
     lan: Option<SwitchId>,
-    witness: Mutex<Option<witness::Attendant>>,
+    witness: Mutex<Option<witness::WitnessProcess>>,
     place: Place,
 }
 

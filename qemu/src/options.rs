@@ -32,7 +32,7 @@ pub struct Options {
     pub machine: String,
     /// The accelerator; `None` to choose by the processor.
     pub accel: Option<Accel>,
-    /// Model of the network cards.
+    /// Model of the NICs.
     pub nic_model: NicModel,
     /// Watchdog devices by node, for machines without the default one.
     pub watchdogs: BTreeMap<String, Watchdog>,

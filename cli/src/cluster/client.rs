@@ -1,7 +1,7 @@
 //! HTTP requests to a node's admin API.
 //!
 //! Owns addresses, the token, and the check of answers. A query goes to the nodes in turn until one
-//! answers. An order goes to the first node that accepts the connection. It is never repeated at
+//! answers. A command goes to the first node that accepts the connection. It is never repeated at
 //! another node, because the first one may have carried it out.
 
 mod stream;
@@ -71,7 +71,7 @@ pub(crate) enum Failure {
     Unauthorised(Authority, api::Error),
     /// A node's answer makes no sense to this program.
     Foreign(Authority, String),
-    /// An order was sent, and it is unknown whether the node carried it out.
+    /// A command was sent, and it is unknown whether the node carried it out.
     Uncertain(Authority, String),
 }
 
@@ -132,7 +132,7 @@ impl Client {
             .timeout_connect(Some(CONNECT))
             .timeout_global(Some(WHOLE))
             .http_status_as_error(false)
-            // A node closes idle connections, and an order that meets that moment is not repeated.
+            // A node closes idle connections, and a command that meets that moment is not repeated.
             .max_idle_connections(0)
             // The management LAN is not behind a proxy, and a proxy must not see tokens.
             .proxy(None)
@@ -180,8 +180,8 @@ impl Client {
         }
     }
 
-    /// Sends an order. The answer says how many nodes it reaches.
-    pub(crate) fn order(&self, order: &api::Order) -> Result<api::Done, Failure> {
+    /// Sends a command. The answer says how many nodes it reaches.
+    pub(crate) fn order(&self, order: &api::OperatorCommand) -> Result<api::Done, Failure> {
         let (name, body) = order.request();
         self.post(&format!("/v1/{name}"), body.as_bytes())
     }
@@ -325,7 +325,7 @@ fn reason(error: &ureq::Error) -> String {
     }
 }
 
-/// Whether an order certainly did not reach the node.
+/// Whether a command certainly did not reach the node.
 fn never_sent(node: &Authority, error: &ureq::Error) -> bool {
     match error {
         _ if node.0.to_socket_addrs().is_err() => true,

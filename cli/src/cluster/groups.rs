@@ -8,7 +8,7 @@ use crate::cluster::client::Client;
 use crate::error::Error;
 
 /// The node gives up on a start after the service's `start_timeout`. This only bounds the command.
-const PATIENCE: Duration = Duration::from_secs(60 * 60);
+const TIMEOUT: Duration = Duration::from_secs(60 * 60);
 
 /// The group that has this member.
 pub(crate) fn group_of<'s>(status: &'s Status, member: &str) -> Option<&'s Group> {
@@ -19,7 +19,7 @@ pub(crate) fn group_of<'s>(status: &'s Status, member: &str) -> Option<&'s Group
 /// stopped.
 pub(crate) fn await_restart(client: &Client, node: &str, before: &Group) -> Result<(), Error> {
     let name = &before.name;
-    let ready = client.watch(PATIENCE, |status| {
+    let ready = client.watch(TIMEOUT, |status| {
         let Some(status) = status else { return Ok(None) };
         let group = status.groups.iter().find(|group| group.name == *name);
         let runs = |group: &&Group| {

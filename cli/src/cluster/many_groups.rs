@@ -8,12 +8,18 @@ use crate::error::Error;
 
 const OLD: &str = "0.1.";
 
-/// Checks that the cluster of these nodes may change to a file with so many groups. `keeps_slots`
-/// unless the change overwrites the other slot of every node.
+/// What a change does to the images that the nodes could roll back to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum OtherSlots {
+    Kept,
+    Overwritten,
+}
+
+/// Checks that the cluster of these nodes may change to a file with so many groups.
 ///
 /// # Errors
 /// The node that forbids it, and what to do.
-pub(crate) fn allow(groups: usize, nodes: &[&Status], keeps_slots: bool) -> Result<(), Error> {
+pub(crate) fn allow(groups: usize, nodes: &[&Status], slots: OtherSlots) -> Result<(), Error> {
     if groups <= FEW_GROUPS || nodes.iter().all(|status| status.groups.len() > FEW_GROUPS) {
         return Ok(());
     }
@@ -41,7 +47,7 @@ pub(crate) fn allow(groups: usize, nodes: &[&Status], keeps_slots: bool) -> Resu
         }
         let is_safe =
             own.is_some_and(|member| member.image.as_ref().is_none_or(|image| !image.old_fallback));
-        if keeps_slots && !is_safe {
+        if slots == OtherSlots::Kept && !is_safe {
             let remedy =
                 "build an image of the new file and run `kodo update`: it overwrites that slot";
             return refuse(
@@ -83,23 +89,32 @@ mod tests {
     #[test]
     fn nine_groups_are_refused_beside_the_first_release() {
         let [one, mut other] = pair();
-        assert!(allow(9, &[&one, &other], true).is_ok());
+        assert!(allow(9, &[&one, &other], OtherSlots::Kept).is_ok());
         assert!(
-            allow(9, &[&one], false).unwrap_err().to_string().contains("node2 does not answer")
+            allow(9, &[&one], OtherSlots::Overwritten)
+                .unwrap_err()
+                .to_string()
+                .contains("node2 does not answer")
         );
         other.image = Some(Slots { old_fallback: true, ..Slots::default() });
         assert!(
-            allow(9, &[&one, &other], true).unwrap_err().to_string().contains("node2 may have")
+            allow(9, &[&one, &other], OtherSlots::Kept)
+                .unwrap_err()
+                .to_string()
+                .contains("node2 may have")
         );
-        assert!(allow(9, &[&one, &other], false).is_ok(), "an update overwrites the slot");
+        assert!(
+            allow(9, &[&one, &other], OtherSlots::Overwritten).is_ok(),
+            "an update overwrites the slot"
+        );
         other.release = "0.1.0".to_owned();
         assert!(
-            allow(9, &[&one, &other], false)
+            allow(9, &[&one, &other], OtherSlots::Overwritten)
                 .unwrap_err()
                 .to_string()
                 .contains("node2 runs release 0.1.0")
         );
-        assert!(allow(8, &[&one, &other], true).is_ok());
+        assert!(allow(8, &[&one, &other], OtherSlots::Kept).is_ok());
     }
 
     #[test]

@@ -63,16 +63,16 @@ pub(crate) fn find(
 }
 
 impl Nodes {
-    /// Whether all nodes accept an update that only lists the services' files.
+    /// Whether all nodes accept a change that only lists the services' files.
     pub(crate) fn take_manifests(&self) -> bool {
         self.found
             .iter()
             .all(|node| node.status.active.as_ref().is_some_and(|active| active.applied.is_some()))
     }
 
-    /// Whether all nodes report the files that they serve, and give each other updates. Older
+    /// Whether all nodes report the files that they serve, and give each other changes. Older
     /// releases do neither.
-    pub(crate) fn share_updates(&self) -> bool {
+    pub(crate) fn share_changes(&self) -> bool {
         self.found.iter().all(|node| node.status.active.is_some())
     }
 }

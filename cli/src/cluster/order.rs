@@ -1,12 +1,12 @@
 //! Sends an operator's command to the cluster, and reports which disks have stored it.
 //!
-//! Owns the short wait until the nodes that will store the order report that they have. The order
-//! itself never waits: the cluster accepted it before.
+//! Owns the short wait until the nodes that will store the command report that they have. The
+//! command itself never waits: the cluster accepted it before.
 
 use std::time::Duration;
 
 use itertools::Itertools as _;
-use kodo_api::{Disk, Order, Status};
+use kodo_api::{Disk, OperatorCommand, Status};
 
 use crate::cluster::client::Client;
 use crate::error::Error;
@@ -14,10 +14,10 @@ use crate::output::terminal::print;
 use crate::wait;
 
 /// A write takes milliseconds. The command does not wait for a slower disk.
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 
 /// Sends the command, and prints `message` with the number of nodes that have received it.
-pub(crate) fn send(client: &Client, order: &Order, message: &str) -> Result<(), Error> {
+pub(crate) fn send(client: &Client, order: &OperatorCommand, message: &str) -> Result<(), Error> {
     let done = client.order(order)?;
     let mut text = format!("{message} ({} of {} nodes know)\n", done.nodes, done.of);
     if !done.warning.is_empty() {
@@ -33,14 +33,14 @@ pub(crate) fn send(client: &Client, order: &Order, message: &str) -> Result<(), 
 /// Waits briefly until `nodes` have stored the command. Returns a line that reports the result.
 fn await_storage(client: &Client, nodes: &[String]) -> String {
     let mut stored = Vec::new();
-    let _ = wait::until(PATIENCE, || {
+    let _ = wait::until(TIMEOUT, || {
         stored = client.status().map_or(Vec::new(), |status| kept(&status, nodes));
         (stored.len() == nodes.len()).then_some(()).ok_or(wait::QUIETLY)
     });
     words(nodes, &stored)
 }
 
-/// Those of the nodes that have the order on disk.
+/// Those of the nodes that have the command on disk.
 fn kept<'a>(status: &Status, nodes: &'a [String]) -> Vec<&'a String> {
     let has = |name: &&String| {
         let mut known = status.nodes.iter();

@@ -7,7 +7,7 @@ use std::sync::mpsc::{Sender, TryRecvError, channel};
 use std::thread::{self, JoinHandle};
 use std::time::{Duration, Instant};
 
-use kodo_api::{BarCause, Group, GroupState, Order};
+use kodo_api::{BarCause, Group, GroupState, OperatorCommand};
 use kodo_config::Cluster;
 use kodo_engine::Key;
 use kodo_sealed::run::{self, Event, Request};
@@ -20,7 +20,7 @@ use crate::error::{Error, Kind};
 use crate::output::terminal::Progress;
 
 /// The command gives up when the service's group has been down on all named nodes for this long.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A node on which a program may run. While it is reserved, the service and the later ones of its
 /// group stay down there if they cannot start, and the group keeps its node.
@@ -174,12 +174,12 @@ fn first_ready(service: &str, mut candidates: Vec<Reservation>) -> Result<Reserv
             group.holder.is_none() && group.barred.is_some_and(|bar| bar.by == BarCause::Failure);
         if has_failed && !is_cleaned_up {
             eprintln!("{} is down after failures: starting it again for this command", group.name);
-            requests.client.order(&Order::Cleanup { group: group.name.clone() })?;
+            requests.client.order(&OperatorCommand::Cleanup { group: group.name.clone() })?;
             seen_at = Instant::now();
             is_cleaned_up = true;
         } else if !matches!(group.state, GroupState::Stopped | GroupState::Blocked) {
             seen_at = Instant::now();
-        } else if seen_at.elapsed() > PATIENCE {
+        } else if seen_at.elapsed() > TIMEOUT {
             break;
         }
         progress.say(

@@ -181,7 +181,7 @@ impl ServiceFiles {
     /// compared.
     pub(crate) fn not_compared(&self, nodes: &Nodes) -> String {
         let names: Vec<&String> = self.0.keys().collect();
-        if nodes.share_updates() || names.is_empty() {
+        if nodes.share_changes() || names.is_empty() {
             String::new()
         } else {
             format!(

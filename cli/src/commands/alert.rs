@@ -12,7 +12,7 @@ use crate::output::text::printable;
 use crate::wait;
 
 /// Longer than one try of the slowest channel.
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 /// Commands of `kodo alert`.
 #[derive(Debug, clap::Subcommand)]
@@ -43,7 +43,7 @@ fn test_one(node: &Client, named: &str) -> Result<(), Error> {
         return Err(Error::refused(why));
     }
     let mut results = Vec::new();
-    let polled = wait::until(PATIENCE, || {
+    let polled = wait::until(TIMEOUT, || {
         let since = match own(next) {
             Ok(page) => {
                 page.events.into_iter().skip_while(|event| event.kind != EventKind::AlertTest)

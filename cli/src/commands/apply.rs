@@ -105,14 +105,14 @@ pub(crate) fn run(asked: &Apply, mode: Mode, access: &Access) -> Result<bool, Er
     let access = &access.with_file(&asked.file);
     let look_only = matches!(mode, Mode::Look { .. });
     let lab = Lab::of(asked, access)?;
-    let (cluster, bundle) = read(&asked.file, !look_only, lab.as_ref())?;
+    let (cluster, bundle) = read(&asked.file, mode, lab.as_ref())?;
     eprint!("{}", warnings(&asked.file, &cluster));
     let certificates = Certificates::of(&cluster, &asked.file);
     let login = access.login_or(None)?;
     let served = ServiceFiles::read(&asked.file, &cluster).map_err(Error::refused)?;
     let places = access.places(&cluster)?;
     let nodes = nodes::find(&cluster, places, &login)?;
-    check_missing(asked, &format!("apply {}", asked.file.display()), look_only, &nodes)?;
+    check_missing(asked, &format!("apply {}", asked.file.display()), mode, &nodes)?;
     let deploys = roots::build(asked, &cluster, &nodes.found)?;
     if asked.strict && !nodes.take_manifests() {
         asked.skips("a node runs an earlier release, which tests nothing")?;
@@ -131,15 +131,26 @@ pub(crate) fn run(asked: &Apply, mode: Mode, access: &Access) -> Result<bool, Er
     Ok(differs)
 }
 
-/// Applies a cluster file as one step of another command, so it prints no closing advice. With
-/// `yes`, it asks for no confirmation.
+/// Whether the operator has already confirmed a change.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Consent {
+    Given,
+    Ask,
+}
+
+/// Applies a cluster file as one step of another command, so it prints no closing advice.
 ///
 /// # Errors
 /// As [`run`], and unless every node has stored it.
-pub(crate) fn store(file: &Path, yes: bool, nodes: &Nodes, login: &Login) -> Result<(), Error> {
-    let (cluster, bundle) = read(file, false, None).map_err(Error::refused)?;
+pub(crate) fn store(
+    file: &Path,
+    consent: Consent,
+    nodes: &Nodes,
+    login: &Login,
+) -> Result<(), Error> {
+    let (cluster, bundle) = read(file, Mode::Step, None).map_err(Error::refused)?;
     let served = ServiceFiles::read(file, &cluster).map_err(Error::refused)?;
-    let asked = Apply { file: file.to_owned(), yes, ..Apply::default() };
+    let asked = Apply { file: file.to_owned(), yes: consent == Consent::Given, ..Apply::default() };
     let deploys = Deploys::new();
     let content = Content { cluster: &cluster, bundle, served: &served, deploys, active_key: None };
     change(&asked, Mode::Step, content, nodes, login)?;
@@ -252,12 +263,13 @@ fn conclude(asked: &Apply, comparison: &Comparison<'_>, mode: Mode) -> Result<()
     stored.result()
 }
 
-/// Loads the cluster file, and builds the bundle for the nodes. `renew` first renews API
-/// certificates that expire soon. `is_lab` adapts the file to `kodo lab`, and renews nothing.
-fn read(path: &Path, renew: bool, lab: Option<&Lab>) -> Result<(Cluster, Bundle), Error> {
+/// Loads the cluster file, and builds the bundle for the nodes. `kodo apply` first renews API
+/// certificates that expire soon, except for a `lab`.
+fn read(path: &Path, mode: Mode, lab: Option<&Lab>) -> Result<(Cluster, Bundle), Error> {
     // Prints errors with their lines, and makes the checks that only this host can make.
     let cluster = loaded_with(path, Needed::Files)?;
-    if let Some(certificates) = Certificates::of(&cluster, path).filter(|_| renew && lab.is_none())
+    if let Some(certificates) =
+        Certificates::of(&cluster, path).filter(|_| mode == Mode::Apply && lab.is_none())
     {
         say(&certificates.renew()?);
     }
@@ -273,12 +285,7 @@ fn read(path: &Path, renew: bool, lab: Option<&Lab>) -> Result<(Cluster, Bundle)
 }
 
 /// A node that does not answer would keep the old file, so the operator must name it to go on.
-fn check_missing(
-    asked: &Apply,
-    command: &str,
-    look_only: bool,
-    nodes: &Nodes,
-) -> Result<(), Error> {
+fn check_missing(asked: &Apply, command: &str, mode: Mode, nodes: &Nodes) -> Result<(), Error> {
     let silent = nodes.silent.join("\n  ");
     if nodes.found.is_empty() {
         return Err(Error::unknown(format!("no node answered\n  {silent}")).hint(NOBODY_ANSWERS));
@@ -288,7 +295,7 @@ fn check_missing(
     if left_out.is_empty() {
         return Ok(());
     }
-    if look_only {
+    if matches!(mode, Mode::Look { .. }) {
         return Err(Error::unknown(format!(
             "{} did not answer, so the differences are unknown\n  {silent}",
             and(&left_out)
@@ -304,6 +311,6 @@ fn check_missing(
         "`kodo {command}` when they are back; or now with {}: \
          they get it {} when they are back",
         flags.join(" "),
-        if nodes.share_updates() { "from the other nodes" } else { "when you apply it again" }
+        if nodes.share_changes() { "from the other nodes" } else { "when you apply it again" }
     )))
 }

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use kodo_api::{Balancer, Order, Server, ServerState, Status};
+use kodo_api::{Balancer, OperatorCommand, Server, ServerState, Status};
 use kodo_config::cluster::Endpoint;
 
 use crate::cluster::access::Access;
@@ -17,7 +17,7 @@ use crate::output::table::table;
 use crate::output::terminal::print;
 
 /// Time until a drain is in force: a busy proxy reloads, and its node reports that to the others.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
@@ -72,11 +72,11 @@ pub(crate) fn run(action: Option<Action>, access: &Access) -> Result<(), Error> 
     };
     if !on {
         for server in drained_ports(&client.status()?, &server) {
-            client.order(&Order::Drain { server, on })?;
+            client.order(&OperatorCommand::Drain { server, on })?;
         }
     }
     let said = format!("{server} is {} in all balancers", if on { "drained" } else { "enabled" });
-    order::send(&client, &Order::Drain { server: server.clone(), on }, &said)?;
+    order::send(&client, &OperatorCommand::Drain { server: server.clone(), on }, &said)?;
     confirm(&client, &server, on)
 }
 
@@ -117,7 +117,7 @@ fn confirm(client: &Client, server: &str, drained: bool) -> Result<(), Error> {
             server.state == ServerState::Up
         }
     };
-    let status = client.watch(PATIENCE, |status| {
+    let status = client.watch(TIMEOUT, |status| {
         let status = status.ok_or("no node answers")?;
         let waits = meant(&status, server)
             .find(|(balancer, known)| is_old(balancer, known) && known.weight > 0)

@@ -4,7 +4,7 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use clap::{Args, Subcommand};
-use kodo_api::{AcmeCertificate, Order, Status};
+use kodo_api::{AcmeCertificate, OperatorCommand, Status};
 use kodo_settings::time::Rounded;
 
 use crate::cluster::client::Client;
@@ -14,7 +14,7 @@ use crate::output::terminal::print;
 use crate::output::text::{minute, printable};
 
 /// Longer than the time that an authority has for one order.
-const PATIENCE: Duration = Duration::from_secs(8 * 60);
+const TIMEOUT: Duration = Duration::from_secs(8 * 60);
 
 #[derive(Debug, Args)]
 pub(crate) struct Arguments {
@@ -51,7 +51,7 @@ pub(crate) fn run(asked: Arguments, client: &Client) -> Result<(), Error> {
             status.node
         )));
     };
-    client.order(&Order::Renew { proxy: name })?;
+    client.order(&OperatorCommand::Renew { proxy: name })?;
     print("The active node orders the certificate, also if you end this command.\n")?;
     let is_new = |now: &AcmeCertificate| now.serial.is_some() && now.serial != before.serial;
     print(&show(&wait(client, &[before], is_new)?))
@@ -64,7 +64,7 @@ pub(crate) fn wait(
     all: &[&AcmeCertificate],
     is_new: impl Fn(&AcmeCertificate) -> bool,
 ) -> Result<Status, Error> {
-    let ended = client.watch(PATIENCE, |status| {
+    let ended = client.watch(TIMEOUT, |status| {
         let status = status.ok_or("no node answers")?;
         for before @ AcmeCertificate { proxy, .. } in all {
             let now = status

@@ -1,6 +1,6 @@
 //! `kodo cleanup`: clears a group's failures and bans.
 
-use kodo_api::Order;
+use kodo_api::OperatorCommand;
 
 use crate::cluster::access::Access;
 use crate::cluster::order;
@@ -8,5 +8,5 @@ use crate::error::Error;
 
 pub(crate) fn run(group: String, access: &Access) -> Result<(), Error> {
     let message = format!("the failures of {group} are cleared");
-    order::send(&access.any()?, &Order::Cleanup { group }, &message)
+    order::send(&access.any()?, &OperatorCommand::Cleanup { group }, &message)
 }

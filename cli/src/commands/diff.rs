@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 
 use clap::Args;
 use kodo_config::report::Needed;
-use kodo_config::{Change, Takes};
+use kodo_config::{Change, ChangeCost};
 
 use crate::cluster::access::Access;
 use crate::cluster::service_files;
@@ -71,7 +71,7 @@ fn of_files(old_path: &Path, new_path: &Path, asked: &Diff) -> Result<bool, Erro
         Report { differs, refusal: fitness.clone().err(), changes }.print();
     } else if differs {
         say(&(lines.join("\n") + "\n"));
-        if changes.iter().any(|change| change.takes == Takes::Images) {
+        if changes.iter().any(|change| change.takes == ChangeCost::Images) {
             say(
                 "This assumes an image of the old file. `kodo diff FILE` asks the nodes what theirs has.\n",
             );

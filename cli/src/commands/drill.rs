@@ -209,7 +209,7 @@ fn confirm(asked: &Options, cluster: &Cluster) -> Result<(), Error> {
 pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
     match (asked.kind, &asked.all) {
         (Some(kind), None) => {
-            order::send(&access.one()?, &api::Order::Drill { kind }, "the drill begins")
+            order::send(&access.one()?, &api::OperatorCommand::Drill { kind }, "the drill begins")
         }
         (None, Some(All::All(options))) => run_all(options, &access.with_file(&options.file)),
         _ => Err(Error::usage("name either one drill, or `all`")),

@@ -7,7 +7,7 @@ use std::io::{self, IsTerminal as _};
 use std::path::PathBuf;
 
 use clap::{Args, ValueEnum};
-use kodo_fence::levels::{self, Order, Step};
+use kodo_fence::levels::{self, PowerCommand, Step};
 use kodo_fence::{Device, Error as FenceError, Permission, Power};
 use serde_json::{Value, json};
 
@@ -46,13 +46,13 @@ enum Action {
 }
 
 impl Action {
-    /// The order to the controllers, and the power that follows from it.
-    fn order(self) -> Option<(Order, Power)> {
+    /// The command to the controllers, and the power that follows from it.
+    fn order(self) -> Option<(PowerCommand, Power)> {
         match self {
             Action::Status => None,
-            Action::Off => Some((Order::Off, Power::Off)),
-            Action::On => Some((Order::On, Power::On)),
-            Action::Reboot => Some((Order::Reboot, Power::On)),
+            Action::Off => Some((PowerCommand::Off, Power::Off)),
+            Action::On => Some((PowerCommand::On, Power::On)),
+            Action::Reboot => Some((PowerCommand::Reboot, Power::On)),
         }
     }
 }
@@ -76,7 +76,7 @@ pub(crate) fn run(asked: &Fence) -> Result<u8, Error> {
         return status(asked, &devices);
     };
     eprintln!("cluster {}, from {file}", cluster.name);
-    if order != Order::On && !asked.yes {
+    if order != PowerCommand::On && !asked.yes {
         confirm(node)?;
     }
     let mut steps = Vec::new();

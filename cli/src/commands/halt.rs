@@ -1,6 +1,6 @@
 //! `kodo halt`: a graceful shutdown of one node.
 
-use kodo_api::{HaltKind, Order};
+use kodo_api::{HaltKind, OperatorCommand};
 
 use crate::cluster::access::Access;
 use crate::cluster::order;
@@ -20,5 +20,9 @@ pub(crate) struct Halt {
 
 pub(crate) fn run(asked: Halt, access: &Access) -> Result<(), Error> {
     let kind = if asked.reboot { HaltKind::Reboot } else { HaltKind::PowerOff };
-    order::send(&access.one()?, &Order::Halt { kind }, "the node is shutting down gracefully")
+    order::send(
+        &access.one()?,
+        &OperatorCommand::Halt { kind },
+        "the node is shutting down gracefully",
+    )
 }

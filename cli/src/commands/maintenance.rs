@@ -1,7 +1,7 @@
 //! `kodo maintenance`: stops and resumes all actions of the cluster.
 
 use clap::ValueEnum;
-use kodo_api::Order;
+use kodo_api::OperatorCommand;
 
 use crate::cluster::access::Access;
 use crate::cluster::order;
@@ -23,5 +23,5 @@ pub(crate) fn run(switch: Switch, node: Option<&str>, access: &Access) -> Result
         Switch::On => "maintenance is on: nothing is started, stopped or moved",
         Switch::Off => "maintenance is off",
     };
-    order::send(&access.any()?, &Order::Maintenance { on: switch == Switch::On }, message)
+    order::send(&access.any()?, &OperatorCommand::Maintenance { on: switch == Switch::On }, message)
 }

@@ -1,6 +1,6 @@
 //! `kodo manage` and `kodo unmanage`: maintenance mode for one group.
 
-use kodo_api::Order;
+use kodo_api::OperatorCommand;
 
 use crate::cluster::access::Access;
 use crate::cluster::order;
@@ -13,5 +13,5 @@ pub(crate) fn run(group: String, on: bool, access: &Access) -> Result<(), Error>
     } else {
         format!("{group} is unmanaged: it is only monitored")
     };
-    order::send(&access.any()?, &Order::Manage { group, on }, &message)
+    order::send(&access.any()?, &OperatorCommand::Manage { group, on }, &message)
 }

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kodo_api::{ClusterRole, Order};
+use kodo_api::{ClusterRole, OperatorCommand};
 
 use crate::cluster::access::Access;
 use crate::cluster::client::Client;
@@ -17,7 +17,7 @@ pub(crate) fn run(group: String, node: String, once: bool, access: &Access) -> R
     let message = format!("{group} moves to {node}{}", if once { ", this once" } else { "" });
     let client = access.any()?;
     await_connection_sync(&client, &group, &node)?;
-    order::send(&client, &Order::Move { group, node, once }, &message)
+    order::send(&client, &OperatorCommand::Move { group, node, once }, &message)
 }
 
 /// Before `group` moves to `node`, waits until that node has the group's balanced and forwarded

@@ -1,15 +1,15 @@
 //! `kodo reload`: makes a group's services reload their files.
 
-use kodo_api::Order;
+use kodo_api::OperatorCommand;
 
 use crate::cluster::access::Access;
 use crate::cluster::client::Failure;
 use crate::error::Error;
 use crate::output::terminal::print;
 
-/// Sends the order to every node, because only those that run the group can carry it out.
+/// Sends the command to every node, because only those that run the group can carry it out.
 pub(crate) fn run(group: &str, access: &Access) -> Result<(), Error> {
-    let order = Order::Reload { group: group.to_owned() };
+    let order = OperatorCommand::Reload { group: group.to_owned() };
     let mut told = false;
     let mut refused = None;
     let mut silent = None;

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use clap::Args;
-use kodo_api::{self as api, Defect, Disk, HaltKind, NETWORK, Order};
+use kodo_api::{self as api, Defect, Disk, HaltKind, NETWORK, OperatorCommand};
 use kodo_config::Cluster;
 use kodo_config::cluster::TlsMode;
 use kodo_config::report::Needed;
@@ -19,6 +19,7 @@ use crate::cluster::client::Login;
 use crate::cluster::nodes::{self, Node, Nodes};
 use crate::cluster::service_files::ServiceFiles;
 use crate::commands::apply;
+use crate::commands::apply::Consent;
 use crate::commands::update::{self, Update};
 use crate::error::Error;
 use crate::local::api_certificates::Certificates;
@@ -235,7 +236,7 @@ impl Change<'_> {
     fn install(&self, image: &Path) -> Result<(), Error> {
         let (nodes, _) = self.find()?;
         for node in nodes.found.iter().filter(|node| self.between.is_on(node)) {
-            let refusal = || node.client.order(&Order::Shrink {}).err();
+            let refusal = || node.client.order(&OperatorCommand::Shrink {}).err();
             wait(SETTLE, || {
                 refusal().map(|why| {
                     let why = Error::from(why);
@@ -292,7 +293,7 @@ impl Change<'_> {
             })?;
         }
         // The new node fetches it from the others.
-        apply::store(&self.large.path, true, &self.find()?.0, &self.login)?;
+        apply::store(&self.large.path, Consent::Given, &self.find()?.0, &self.login)?;
         self.await_last(SETTLE, |last| Defect::of(&last.status).map(|defect| defect.to_string()))?;
         say(&format!(
             "\n{} is a member. The cluster file is now {}.\n",
@@ -318,12 +319,12 @@ impl Change<'_> {
                     && node.status.active.as_ref().is_some_and(|active| active.number == 0)
             };
             if !members.found.iter().all(has_image) {
-                apply::store(&self.between.path, true, &members, &self.login)?;
+                apply::store(&self.between.path, Consent::Given, &members, &self.login)?;
             }
         }
         if let Some(last) = self.find()?.1 {
             say(&format!("{} hands over its groups, and powers off.\n", self.last));
-            last.client.order(&Order::Halt { kind: HaltKind::PowerOff })?;
+            last.client.order(&OperatorCommand::Halt { kind: HaltKind::PowerOff })?;
         }
         self.install(&image)?;
         say(&format!(

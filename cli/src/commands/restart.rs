@@ -1,6 +1,6 @@
 //! `kodo restart`: restarts a service in place, and waits until it is ready again.
 
-use kodo_api::{GroupState, Order};
+use kodo_api::{GroupState, OperatorCommand};
 
 use crate::cluster::client::{Client, Failure};
 use crate::cluster::groups::{await_restart, group_of};
@@ -22,7 +22,7 @@ pub(crate) fn run<'a>(
     let unknown =
         || Error::refused(format!("no service {name} runs on the named nodes: see `kodo status`"));
     let service = name.as_str().try_into().map_err(|_| unknown())?;
-    let order = Order::Restart { service };
+    let order = OperatorCommand::Restart { service };
     let mut restarted = false;
     let mut failure = None::<Failure>;
     for (client, _) in nodes {

@@ -26,6 +26,7 @@ use crate::cluster::access::Access;
 use crate::cluster::client::Login;
 use crate::cluster::nodes::{self, Node, Nodes};
 use crate::cluster::service_files::ServiceFiles;
+use crate::commands::apply::Consent;
 use crate::commands::update::{self, Update};
 use crate::commands::{apply, certificate};
 use crate::error::Error;
@@ -326,7 +327,12 @@ impl Rotation<'_> {
                         members.found.iter().flat_map(|node| &node.status.acme),
                     ));
                 }
-                apply::store(&self.asked.file, is_confirmed, &members, &login)
+                apply::store(
+                    &self.asked.file,
+                    if is_confirmed { Consent::Given } else { Consent::Ask },
+                    &members,
+                    &login,
+                )
             }
             Step::AddWitnessKey | Step::RemoveWitnessKey => {
                 witness::hand_over(self.cluster, secrets, step == Step::AddWitnessKey)?;

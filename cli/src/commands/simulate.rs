@@ -33,7 +33,7 @@ pub(crate) struct Simulate {
 #[derive(Clone, Debug, Args)]
 struct Start {
     /// Begin with the running cluster as it is now: where its groups run, their failures, and
-    /// operators' orders. Asks a node of --node or KODO_NODE, which must run FILE.
+    /// operators' commands. Asks a node of --node or KODO_NODE, which must run FILE.
     #[arg(long, conflicts_with_all = ["down", "runs"])]
     running: bool,
     /// Node that is down from the start; may be given several times.

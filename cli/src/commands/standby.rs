@@ -1,6 +1,6 @@
 //! `kodo standby` and `kodo online`: whether a node may run groups.
 
-use kodo_api::Order;
+use kodo_api::OperatorCommand;
 
 use crate::cluster::access::Access;
 use crate::cluster::order;
@@ -9,5 +9,5 @@ use crate::error::Error;
 /// Runs `kodo standby` if `on` is set, and otherwise `kodo online`.
 pub(crate) fn run(node: String, on: bool, access: &Access) -> Result<(), Error> {
     let message = format!("{node} is {}", if on { "on standby" } else { "online" });
-    order::send(&access.any()?, &Order::Standby { node, on }, &message)
+    order::send(&access.any()?, &OperatorCommand::Standby { node, on }, &message)
 }

@@ -2,7 +2,7 @@
 
 use std::io::{self, IsTerminal as _};
 
-use kodo_api::Order;
+use kodo_api::OperatorCommand;
 
 use crate::cluster::access::Access;
 use crate::cluster::order;
@@ -21,7 +21,7 @@ pub(crate) fn run(yes: bool, access: &Access) -> Result<(), Error> {
     }
     let message = "the silent nodes are declared dead; `kodo status` shows whether the groups start. \
         A replica that MAY BE OLD stays unused";
-    order::send(&client, &Order::TakeoverAnyway, message)
+    order::send(&client, &OperatorCommand::TakeoverAnyway, message)
 }
 
 fn confirm_takeover() -> Result<(), Error> {

@@ -17,7 +17,7 @@ use std::thread::{scope, sleep};
 use std::time::{Duration, Instant, UNIX_EPOCH};
 
 use itertools::Itertools as _;
-use kodo_api::{self as api, HaltKind, NETWORK, Order, Status};
+use kodo_api::{self as api, HaltKind, NETWORK, OperatorCommand, Status};
 use kodo_engine::Key;
 use kodo_sealed::member_token;
 use kodo_sealed::slot::{Label, PAGE, PART, Signer, bind, seal, signer};
@@ -30,6 +30,8 @@ use self::served::Server;
 use crate::cluster::access::{Access, Target};
 use crate::cluster::client::{Authority, Client, Failure, Login};
 use crate::cluster::many_groups;
+use crate::cluster::many_groups::OtherSlots;
+use crate::commands::update::precedence::NewImage;
 use crate::error::Error;
 use crate::output::terminal::{Progress, agrees, say};
 use crate::output::text::minute;
@@ -123,7 +125,7 @@ pub(crate) fn in_order(asked: &Update, nodes: Vec<Authority>, login: &Login) -> 
     }
     let statuses: Vec<_> = peers.iter().filter_map(|peer| peer.status.as_ref()).collect();
     match upgrade.image.groups {
-        Some(groups) => many_groups::allow(groups, &statuses, false),
+        Some(groups) => many_groups::allow(groups, &statuses, OtherSlots::Overwritten),
         None => many_groups::allow_old_image(&statuses),
     }?;
     for peer in &peers {
@@ -151,7 +153,7 @@ pub(crate) fn in_order(asked: &Update, nodes: Vec<Authority>, login: &Login) -> 
                 machine.handle(begun.elapsed(), outcome, reports[n].as_ref());
             }
             Action::Succeed => {
-                say(&upgrade.overridden(&peers, true));
+                say(&upgrade.overridden(&peers, NewImage::Installed));
                 return upgrade
                     .server
                     .map_or(Ok(()), |server| server.accept().map_err(Error::refused));
@@ -225,7 +227,8 @@ impl Upgrade<'_> {
         let replaced = peers.iter().find_map(|peer| {
             configuration.as_ref()?.replaces(&peer.client(self.login), peer.status.as_ref()?, key)
         });
-        [warnings.clone(), replaced.unwrap_or_default(), self.overridden(peers, false)].concat()
+        [warnings.clone(), replaced.unwrap_or_default(), self.overridden(peers, NewImage::Planned)]
+            .concat()
     }
 
     /// Says what becomes of the deployed versions, and asks before one may go backwards. The file's
@@ -263,10 +266,10 @@ impl Upgrade<'_> {
         Ok(())
     }
 
-    fn overridden(&self, peers: &[Peer], is_installed: bool) -> String {
+    fn overridden(&self, peers: &[Peer], image: NewImage) -> String {
         let statuses: Vec<_> = peers.iter().filter_map(|peer| peer.status.as_ref()).collect();
         let configuration = self.image.configuration.as_ref();
-        configuration.map_or(String::new(), |own| own.overridden(&statuses, is_installed))
+        configuration.map_or(String::new(), |own| own.overridden(&statuses, image))
     }
 
     /// Polls all nodes at once, so that a silent one does not age the other reports much.
@@ -340,7 +343,9 @@ impl Upgrade<'_> {
             (Request::Clear, None) => client.post(api::IMAGE_CLEAR, b""),
             (Request::Check, _) => client.post(&format!("{}?check=true", api::IMAGE_REBOOT), b""),
             (Request::Reboot, _) => client.post(api::IMAGE_REBOOT, b""),
-            (Request::Halt, _) => client.order(&Order::Halt { kind: HaltKind::Reboot }).map(drop),
+            (Request::Halt, _) => {
+                client.order(&OperatorCommand::Halt { kind: HaltKind::Reboot }).map(drop)
+            }
             (Request::Drain, _) => return drain(&client, status),
         })
     }
@@ -406,7 +411,7 @@ fn drain(client: &Client, status: &Status) -> Outcome {
         let moves = |node: &api::Node| {
             let group = group.name.clone();
             let node = node.name.clone();
-            client.order(&Order::Move { group, node, once: true }).is_ok()
+            client.order(&OperatorCommand::Move { group, node, once: true }).is_ok()
         };
         moved |= prefer.is_none_or(|prefer| prefer.once) && others.any(moves);
     }

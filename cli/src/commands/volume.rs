@@ -56,7 +56,7 @@ pub(crate) struct Arguments {
 
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Action {
-    Order(VolumeAction),
+    OperatorCommand(VolumeAction),
     Repair,
     Transfer(Direction),
 }
@@ -64,10 +64,10 @@ pub(crate) enum Action {
 impl ValueEnum for Action {
     fn value_variants<'a>() -> &'a [Action] {
         &[
-            Action::Order(VolumeAction::Compare),
-            Action::Order(VolumeAction::Grow),
-            Action::Order(VolumeAction::Discard),
-            Action::Order(VolumeAction::Vouch),
+            Action::OperatorCommand(VolumeAction::Compare),
+            Action::OperatorCommand(VolumeAction::Grow),
+            Action::OperatorCommand(VolumeAction::Discard),
+            Action::OperatorCommand(VolumeAction::Vouch),
             Action::Repair,
             Action::Transfer(Direction::Export),
             Action::Transfer(Direction::Import),
@@ -76,7 +76,7 @@ impl ValueEnum for Action {
 
     fn to_possible_value(&self) -> Option<PossibleValue> {
         let (name, help) = match self {
-            Action::Order(order) => return order.to_possible_value(),
+            Action::OperatorCommand(order) => return order.to_possible_value(),
             Action::Repair => {
                 ("repair", "Compare the replicas, stop the services, and run e2fsck or xfs_repair")
             }
@@ -113,7 +113,7 @@ pub(crate) fn run(asked: &Arguments, access: &Access) -> Result<(), Error> {
             return Err(Error::usage("repair takes no node: it repairs both replicas"));
         }
         Some(Action::Repair) => return repair::run(asked, access.file(), &found),
-        Some(Action::Order(action)) => Some(action),
+        Some(Action::OperatorCommand(action)) => Some(action),
         None => None,
     };
     print(&table(found.iter().map(|one| row(&one.node, &one.volume))))?;

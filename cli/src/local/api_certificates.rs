@@ -6,8 +6,7 @@
 
 use std::path::{Path, PathBuf};
 
-use kodo_config::cluster::{Cidr, Node};
-use kodo_config::cluster::{Tls, TlsMode};
+use kodo_config::cluster::{Cidr, Node, Tls, TlsMode};
 use kodo_config::{Cluster, secrets};
 use kodo_sys::machine::random;
 use kodo_transport::tls::{Authority, Identity, Permitted};
@@ -40,6 +39,15 @@ pub(crate) struct Certificates<'a> {
     cluster: &'a Cluster,
     tls: &'a Tls,
     directory: PathBuf,
+}
+
+/// Which node certificates are issued.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Scope {
+    /// Also those of new nodes and addresses.
+    Complete,
+    /// Only those that expire soon.
+    Due,
 }
 
 impl<'a> Certificates<'a> {
@@ -118,13 +126,13 @@ impl<'a> Certificates<'a> {
             replace(&path, &KeyPair::generate().map_err(failed)?.serialize_pem(), SECRET_MODE)?;
             report += &format!("Wrote {}. Keep it secret, like the cluster key.\n", path.display());
         }
-        self.issue(true).map(|issued| report + &issued)
+        self.issue(Scope::Complete).map(|issued| report + &issued)
     }
 
     /// Renews the certificates of kodo's own authority that end soon.
     pub(crate) fn renew(&self) -> Result<String, Error> {
         if self.mode() != TlsMode::Off && self.can_issue() {
-            self.issue(false)
+            self.issue(Scope::Due)
         } else {
             Ok(String::new())
         }
@@ -134,9 +142,8 @@ impl<'a> Certificates<'a> {
         self.directory.join(format!("{}.pem", node.name))
     }
 
-    /// Issues the node certificates that are due. With `complete`, also covers new nodes and
-    /// addresses.
-    fn issue(&self, complete: bool) -> Result<String, Error> {
+    /// Issues the node certificates of a scope.
+    fn issue(&self, scope: Scope) -> Result<String, Error> {
         let path = self.directory.join(Tls::AUTHORITY_KEY);
         let key = KeyPair::from_pem(&read(&path)?.unwrap_or_default())
             .map_err(|why| format!("{} is not a private key: {why}", path.display()))?;
@@ -156,10 +163,10 @@ impl<'a> Certificates<'a> {
                 Error::refused(format!("{}: {why}", path.display())).hint("delete it")
             })?;
             let is_due = match &old {
-                None => complete,
+                None => scope == Scope::Complete,
                 // A loopback address stands for any name.
                 Some(old) if !is_valid(old, &trusted, &["127.0.0.1".to_owned()]) => {
-                    if complete {
+                    if scope == Scope::Complete {
                         let cause = format!(
                             "{} was not issued by {}",
                             path.display(),
@@ -171,7 +178,7 @@ impl<'a> Certificates<'a> {
                 }
                 Some(old) => {
                     old.validity().due().is_some()
-                        || (complete && !is_valid(old, &trusted, &names(node)))
+                        || (scope == Scope::Complete && !is_valid(old, &trusted, &names(node)))
                 }
             };
             if !is_due {

@@ -15,7 +15,8 @@ pub(crate) fn print(text: &str) -> Result<(), Error> {
     printed.map_err(|error| Error::new(Kind::Closed, error))
 }
 
-/// Prints progress. A closed output is no error, because the command must finish what it has begun.
+/// Prints progress. A closed output is not an error, because the command must finish what it has
+/// begun.
 pub(crate) fn say(text: &str) {
     let _ = print(text);
 }

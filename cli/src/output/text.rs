@@ -86,20 +86,4 @@ mod tests {
         assert_eq!(line(1_500_000, Level::Info, "up"), "[    1.500000] info  up");
         assert_eq!(line(98_765_000_042, Level::Alert, "x"), "[98765.000042] ALERT x");
     }
-
-    #[test]
-    fn spans_have_one_unit() {
-        for (ms, text) in [
-            (0, "0 ms"),
-            (1_050, "1 s"),
-            (1_250, "1.2 s"),
-            (10_000, "10 s"),
-            (119_999, "119 s"),
-            (120_000, "2 min"),
-            (7_200_000, "2 h"),
-            (172_800_000, "2 days"),
-        ] {
-            assert_eq!(span(ms), text);
-        }
-    }
 }

@@ -11,6 +11,7 @@ use crate::archive::{Node, Tree};
 use crate::error::{Error, Result};
 use crate::limits;
 use crate::progress::{Progress, Silent};
+use crate::root::recipes::RequestLog;
 use crate::secrets::Secrets;
 use crate::source::Source;
 
@@ -22,7 +23,8 @@ pub fn check(cluster: &Cluster, service: &Service, base: &Path) -> Result<Vec<St
     let secrets = &wanted.secrets;
     let check = || {
         if let Some(recipe @ Recipe::Directory(_)) = &root.recipe {
-            let overlay = recipes::overlay(recipe, base, &service.name, service.port, false)?;
+            let overlay =
+                recipes::overlay(recipe, base, &service.name, service.port, RequestLog::Off)?;
             search_overlay(&overlay, secrets)?;
         }
         match root.origin.get_ref() {

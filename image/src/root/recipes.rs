@@ -50,13 +50,20 @@ const READY: &[Overlay] = overlay! {
     "unbound": "etc/unbound/unbound.conf", "usr/bin/run-unbound";
 };
 
+/// Whether a service logs its requests.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RequestLog {
+    On,
+    Off,
+}
+
 /// The overlay of a recipe for one service; `base` is the cluster file's directory.
 pub(crate) fn overlay(
     recipe: &Recipe,
     base: &Path,
     service: &str,
     port: u16,
-    logs: bool,
+    log: RequestLog,
 ) -> Result<Tree> {
     let files: Vec<File> = match recipe {
         Recipe::Ready(name) => {
@@ -80,7 +87,7 @@ pub(crate) fn overlay(
     for file in files {
         let content = match String::from_utf8(file.content) {
             Ok(text) => {
-                let text = if logs { text.replace(REQUEST_LOG, "") } else { text };
+                let text = if log == RequestLog::On { text.replace(REQUEST_LOG, "") } else { text };
                 text.replace(PORT, &port.to_string()).replace(NAME, service).into_bytes()
             }
             Err(binary) => binary.into_bytes(),
@@ -130,9 +137,10 @@ mod tests {
         let recipes = Path::new(env!("CARGO_MANIFEST_DIR")).join("recipes");
         for (name, _) in kodo_config::recipe::READY {
             let ready =
-                overlay(&Recipe::Ready(name.into()), Path::new(""), "web", 81, false).expect(name);
+                overlay(&Recipe::Ready(name.into()), Path::new(""), "web", 81, RequestLog::Off)
+                    .expect(name);
             let copied = Recipe::Directory(name.into());
-            let copied = overlay(&copied, &recipes, "web", 81, false).expect(name);
+            let copied = overlay(&copied, &recipes, "web", 81, RequestLog::Off).expect(name);
             let paths = |tree: &Tree| tree.below("");
             assert_eq!(paths(&ready), paths(&copied), "{name}");
             let all: Vec<_> = paths(&ready)

@@ -21,7 +21,7 @@ pub enum Refused {
     Name(String),
     #[error("the entry {0:?} is of an unknown kind")]
     Unknown(String),
-    #[error("the entry {0:?} lies below what is no directory")]
+    #[error("the entry {0:?} lies below what is not a directory")]
     Blocked(String),
     #[error("{0:?} is a hard link to what is not there")]
     NoTarget(String),

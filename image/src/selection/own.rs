@@ -133,7 +133,7 @@ impl Own {
         }
     }
 
-    /// Adds a cluster file and the paths that it names. False if it is no cluster file.
+    /// Adds a cluster file and the paths that it names. False if it is not a cluster file.
     fn add_cluster_file(&mut self, file: &Path) -> bool {
         // A manual may quote a cluster file.
         if !file.is_file() || has_extension(file, &["md", "rst", "html"]) {

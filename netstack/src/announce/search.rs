@@ -11,7 +11,7 @@
 //! after the first one. The machine counts as gone only after a search whose questions were really
 //! sent. A conflict blocks the VIP only if it concerns all of its addresses.
 //!
-//! Questions leave at a limited rate. The search's clock stands still while some of them wait.
+//! Questions leave at a limited rate. The search's clock stalls while some of them wait.
 //!
 //! Owns the result only. [`super`] announces and defends the addresses.
 

@@ -567,7 +567,7 @@ fn pings_are_rarer_until_their_answers_count_for_the_lease() {
     lan.host(1, &["192.168.0.1/24"]);
     lan.run(ms(50));
     let first = lan.answers(node)[0];
-    lan.stack(node).calm_pings(first + ms(430), ms(200));
+    lan.stack(node).slow_down_pings(first + ms(430), ms(200));
     lan.run(ms(600));
     let sent: Vec<_> = lan.answers(node).iter().map(|sent| sent.saturating_sub(first)).collect();
     assert_eq!(sent, [0, 200, 400, 430, 530, 630].map(ms));

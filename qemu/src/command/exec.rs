@@ -123,13 +123,13 @@ impl Session {
             Command::Power { switch: Switch::On, node } => lab.power_on(node)?,
             Command::Power { switch: Switch::Off, node } => self.on_each(node, Lab::power_off)?,
             Command::Power { switch: Switch::Button, node } => {
-                self.on_each(node, Lab::press_power_button)?
+                self.on_each(node, Lab::press_power_button)?;
             }
             Command::Power { switch: Switch::Reset, node } | Command::Reset { node } => {
-                self.on_each(node, Lab::reset)?
+                self.on_each(node, Lab::reset)?;
             }
             Command::Nmi { node } => {
-                self.on_each(node, |lab, node| lab.send_to_qemu(node, "nmi", "inject-nmi"))?
+                self.on_each(node, |lab, node| lab.send_to_qemu(node, "nmi", "inject-nmi"))?;
             }
             Command::Pause { node } => self.on_each(node, Lab::pause)?,
             Command::Resume { node } => self.on_each(node, Lab::resume)?,
@@ -156,17 +156,17 @@ impl Session {
                 (None, _) => unreachable!("the parser requires two hosts"),
             },
             Command::Oneway { cable, end } => {
-                lab.fault(cable, &Direction::From(end.clone()), |faults| faults.drop = true)?
+                lab.fault(cable, &Direction::From(end.clone()), |faults| faults.drop = true)?;
             }
             Command::Drop(cable) => self.fault(cable, |faults| faults.drop = true)?,
             Command::Loss(Random { cable, chance }) => {
-                self.fault(cable, |faults| faults.loss = *chance)?
+                self.fault(cable, |faults| faults.loss = *chance)?;
             }
             Command::Dup(Random { cable, chance }) => {
-                self.fault(cable, |faults| faults.duplicate = *chance)?
+                self.fault(cable, |faults| faults.duplicate = *chance)?;
             }
             Command::Corrupt(Random { cable, chance }) => {
-                self.fault(cable, |faults| faults.corrupt = *chance)?
+                self.fault(cable, |faults| faults.corrupt = *chance)?;
             }
             Command::Delay { cable, time, jitter } => self.fault(cable, |faults| {
                 faults.delay = *time;
@@ -218,14 +218,15 @@ impl Session {
                 )?;
             }
             Command::Takeover { node } => {
-                output = self.post(node, "takeover", "takeover-anyway", &json!({}))?
+                output = self.post(node, "takeover", "takeover-anyway", &json!({}))?;
             }
             Command::Drill { node, kind } => {
                 output =
-                    self.post(node, &format!("drill {kind}"), "drill", &json!({"kind": kind}))?
+                    self.post(node, &format!("drill {kind}"), "drill", &json!({"kind": kind}))?;
             }
             Command::Halt { node, kind } => {
-                output = self.post(node, &format!("halt {kind}"), "halt", &json!({"kind": kind}))?
+                output =
+                    self.post(node, &format!("halt {kind}"), "halt", &json!({"kind": kind}))?;
             }
             Command::Console { node, lines: count } => {
                 lab.machine(node)?;
@@ -235,7 +236,7 @@ impl Session {
                 }
             }
             Command::Type { node, text } => {
-                lab.type_in(node, (text.join(" ") + "\r").as_bytes())?
+                lab.type_in(node, (text.join(" ") + "\r").as_bytes())?;
             }
             Command::Timeline { lines: count } => {
                 let count = count.unwrap_or(usize::MAX);

@@ -28,7 +28,7 @@ pub(crate) struct Expr {
 enum Term {
     Compare {
         subject: Vec<String>,
-        how: How,
+        how: Comparison,
         value: Value,
     },
     /// A console line contains a text, or no line does.
@@ -40,7 +40,7 @@ enum Term {
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum How {
+enum Comparison {
     Equal,
     Unequal,
     Less,
@@ -129,12 +129,12 @@ fn term(words: &[String]) -> Result<Term> {
     let (subject, rest) = joined.split_at(at);
     let signs = rest.find(|c| !is_sign(c)).unwrap_or(rest.len());
     let how = match &rest[..signs] {
-        "=" | "==" => How::Equal,
-        "!=" => How::Unequal,
-        "<" => How::Less,
-        "<=" => How::LessOrEqual,
-        ">" => How::More,
-        ">=" => How::MoreOrEqual,
+        "=" | "==" => Comparison::Equal,
+        "!=" => Comparison::Unequal,
+        "<" => Comparison::Less,
+        "<=" => Comparison::LessOrEqual,
+        ">" => Comparison::More,
+        ">=" => Comparison::MoreOrEqual,
         other => {
             let why = format!("`{other}` is not a comparison: write = != < <= > or >=");
             return Err(Error::Command(why));
@@ -182,12 +182,12 @@ impl Term {
     }
 }
 
-fn compare(is: &Value, how: How, with: &Value) -> Result<bool> {
+fn compare(is: &Value, how: Comparison, with: &Value) -> Result<bool> {
     let order = match (is, with) {
         // `any` matches every value but `none`.
         (Value::Word(is), Value::Word(with)) if with == "any" => {
             let anybody = is != "none";
-            return Ok(anybody == (how == How::Equal));
+            return Ok(anybody == (how == Comparison::Equal));
         }
         (Value::Word(is), Value::Word(with)) => (is == with).then_some(Ordering::Equal),
         // A number without a unit is in milliseconds, as everywhere.
@@ -203,12 +203,12 @@ fn compare(is: &Value, how: How, with: &Value) -> Result<bool> {
         }
     };
     Ok(match how {
-        How::Equal => order == Some(Ordering::Equal),
-        How::Unequal => order != Some(Ordering::Equal),
-        How::Less => order.is_some_and(Ordering::is_lt),
-        How::LessOrEqual => order.is_some_and(Ordering::is_le),
-        How::More => order.is_some_and(Ordering::is_gt),
-        How::MoreOrEqual => order.is_some_and(Ordering::is_ge),
+        Comparison::Equal => order == Some(Ordering::Equal),
+        Comparison::Unequal => order != Some(Ordering::Equal),
+        Comparison::Less => order.is_some_and(Ordering::is_lt),
+        Comparison::LessOrEqual => order.is_some_and(Ordering::is_le),
+        Comparison::More => order.is_some_and(Ordering::is_gt),
+        Comparison::MoreOrEqual => order.is_some_and(Ordering::is_ge),
     })
 }
 
@@ -392,16 +392,16 @@ mod tests {
     fn values_compare() {
         let word = |text: &str| Value::Word(text.to_owned());
         for (is, how, with, holds) in [
-            (word("node1"), How::Equal, word("any"), true),
-            (word("none"), How::Equal, word("any"), false),
-            (word("none"), How::Unequal, word("any"), true),
-            (Value::Time(0.25), How::LessOrEqual, Value::Number(250.0), true),
-            (Value::Time(2.0), How::More, Value::Time(1.0), true),
-            (word("silent"), How::MoreOrEqual, Value::Number(0.0), false),
+            (word("node1"), Comparison::Equal, word("any"), true),
+            (word("none"), Comparison::Equal, word("any"), false),
+            (word("none"), Comparison::Unequal, word("any"), true),
+            (Value::Time(0.25), Comparison::LessOrEqual, Value::Number(250.0), true),
+            (Value::Time(2.0), Comparison::More, Value::Time(1.0), true),
+            (word("silent"), Comparison::MoreOrEqual, Value::Number(0.0), false),
         ] {
             assert_eq!(compare(&is, how, &with).unwrap(), holds, "{is} {how:?} {with}");
         }
-        assert!(compare(&Value::Number(1.0), How::Equal, &word("x")).is_err());
+        assert!(compare(&Value::Number(1.0), Comparison::Equal, &word("x")).is_err());
     }
 
     #[test]

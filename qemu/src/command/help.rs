@@ -58,7 +58,8 @@ fn rows(parent: &str, command: &clap::Command) -> String {
     let options = command.get_arguments().filter(|argument| !argument.is_positional());
     for argument in command.get_positionals().chain(options) {
         let choices = argument.get_possible_values();
-        let choices: Vec<&str> = choices.iter().map(|choice| choice.get_name()).collect();
+        let choices: Vec<&str> =
+            choices.iter().map(clap::builder::PossibleValue::get_name).collect();
         let name = argument.get_value_names().map_or("", |names| &names[0]);
         let value = if choices.is_empty() { name.to_owned() } else { choices.join("|") };
         syntax += &match argument.get_long() {

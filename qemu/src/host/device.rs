@@ -1,4 +1,4 @@
-//! A network card for smoltcp, made of two queues.
+//! A NIC for smoltcp, made of two queues.
 
 use std::collections::VecDeque;
 

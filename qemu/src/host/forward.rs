@@ -13,6 +13,7 @@ use smoltcp::socket::tcp::State;
 
 use super::Host;
 use crate::error::{Context, Result};
+use crate::host::Resolve;
 use crate::time::LabTime;
 
 /// Buffer sizes of a forwarded connection.
@@ -76,7 +77,7 @@ impl Forward {
         let target = self.target.ip();
         self.conns.retain_mut(|conn| {
             if client.socket(conn.handle).state() == State::SynSent {
-                client.resolve(now, target, false);
+                client.resolve(now, target, Resolve::IfUnknown);
             }
             conn.carry(client)
         });

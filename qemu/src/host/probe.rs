@@ -13,6 +13,7 @@ use smoltcp::iface::SocketHandle;
 use smoltcp::socket::tcp::State;
 
 use super::Host;
+use crate::host::Resolve;
 use crate::journal::Event;
 use crate::network::mac::Mac;
 use crate::time::LabTime;
@@ -219,7 +220,11 @@ impl Prober {
             let late = now > self.next + self.options.timeout;
             self.next = if late { now } else { self.next } + self.options.every;
             let silent = now.saturating_sub(self.last_good);
-            client.resolve(now, self.target.ip(), silent > NEIGHBOUR_GIVES_UP);
+            client.resolve(
+                now,
+                self.target.ip(),
+                if silent > NEIGHBOUR_GIVES_UP { Resolve::Again } else { Resolve::IfUnknown },
+            );
             if let Some(handle) = client.connect(self.target, ROOM, self.options.timeout * 2) {
                 self.flights.push(Flight {
                     handle,

@@ -30,7 +30,7 @@ pub struct WitnessProgram {
 
 /// The witness's address and process. The address stays the same after a restart.
 #[derive(Debug)]
-pub(super) struct Attendant {
+pub(super) struct WitnessProcess {
     at: SocketAddr,
     child: Option<Child>,
 }
@@ -53,7 +53,7 @@ impl Lab {
         let listen = known.unwrap_or((Ipv4Addr::LOCALHOST, 0).into());
         let (child, at) = launch(program, listen, &self.place.dir().join(NAME), &self.core)?;
         let child = Some(child);
-        *attendant = Some(Attendant { at, child });
+        *attendant = Some(WitnessProcess { at, child });
         match known {
             None => self.add_relay(NAME, (place.address, place.port).into(), at),
             Some(_) => Ok(()),
@@ -79,7 +79,7 @@ impl Lab {
     }
 }
 
-impl Attendant {
+impl WitnessProcess {
     fn stop(&mut self) {
         if let Some(mut child) = self.child.take() {
             // The process may have ended by itself.
@@ -89,7 +89,7 @@ impl Attendant {
     }
 }
 
-impl Drop for Attendant {
+impl Drop for WitnessProcess {
     fn drop(&mut self) {
         self.stop();
     }

@@ -1,4 +1,4 @@
-//! The thread of one machine: executes orders, reads QEMU's messages, notices its end.
+//! The thread of one machine: executes commands, reads QEMU's messages, notices its end.
 //!
 //! Owns the QEMU process. Waits for QEMU only while it switches the machine on, because changes of
 //! cables must not wait for a stalled machine.
@@ -35,7 +35,7 @@ struct Running {
     next_id: u64,
     /// The requests without an answer, by number.
     waiting: HashMap<u64, (&'static str, Sender<Result<Value>>)>,
-    /// The link state that QEMU was last sent for each network card.
+    /// The link state that QEMU was last sent for each NIC.
     links: Vec<Option<bool>>,
 }
 

@@ -10,17 +10,17 @@ use super::accel::Accel;
 use crate::cabling::MachineEnds;
 use crate::options::Options;
 
-/// The model of the network cards.
+/// The model of the NICs.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum NicModel {
     #[default]
     /// Paravirtual.
     VirtioNet,
-    /// Intel's gigabit card of 2002.
+    /// Intel's gigabit NIC of 2002.
     E1000,
     /// Its PCI Express successor.
     E1000e,
-    /// VMware's paravirtual card, which has a queue for each processor.
+    /// VMware's paravirtual NIC, which has a queue for each processor.
     Vmxnet3,
 }
 
@@ -97,7 +97,7 @@ pub(crate) const DISK: &str = "disk";
 /// the feature, because HAProxy needs it.
 const NO_CMPXCHG16B: &str = " clearcpuid=141";
 
-/// The id of the n-th network card in QEMU, for `set_link`.
+/// The id of the n-th NIC in QEMU, for `set_link`.
 pub(crate) fn nic_id(n: usize) -> String {
     format!("nic{n}")
 }

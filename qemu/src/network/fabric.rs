@@ -17,7 +17,7 @@ use fastrand::Rng;
 pub use state::Direction;
 pub(crate) use state::{CableState, CarrierChange, FlowState, Part};
 pub(crate) use switching::SwitchId;
-use switching::{Center, SwitchPort};
+use switching::{SwitchNode, SwitchPort};
 
 use super::flow::{Fate, Faults, Flow, Medium};
 use super::pcap::Pcap;
@@ -43,7 +43,7 @@ pub(crate) enum Socket<'a> {
 }
 
 #[derive(Debug)]
-enum Far {
+enum FarEnd {
     Plug(Plug),
     Switches(Vec<SwitchPort>),
 }
@@ -51,7 +51,7 @@ enum Far {
 #[derive(Debug)]
 struct End {
     name: Arc<str>,
-    far: Far,
+    far: FarEnd,
     powered: bool,
     /// The carrier that [`Fabric::carrier_changes`] reported last.
     told: bool,
@@ -79,7 +79,7 @@ pub(crate) struct Fabric {
     cables: Vec<Cable>,
     /// Cable and end of each plug.
     plugs: Vec<(usize, usize)>,
-    switches: Vec<Center>,
+    switches: Vec<SwitchNode>,
     parts: Vec<Part>,
     /// The number of frames for a VLAN that their cable does not carry, by cable and VLAN.
     strays: BTreeMap<(usize, Option<u16>), u64>,
@@ -130,7 +130,7 @@ impl Fabric {
                     let plug = Plug(self.plugs.len());
                     self.plugs.push((cable, at));
                     plugs[at] = Some(plug);
-                    (Far::Plug(plug), false)
+                    (FarEnd::Plug(plug), false)
                 }
                 Socket::Switch(switch) => (self.connect(cable, at, &[(None, switch)]), true),
                 Socket::Trunk(switches) => (self.connect(cable, at, switches), true),
@@ -235,7 +235,7 @@ impl Fabric {
     /// The names of all stations, the devices at the ends of cables.
     pub(crate) fn stations(&self) -> BTreeSet<Arc<str>> {
         let ends = self.cables.iter().flat_map(|cable| &cable.ends);
-        ends.filter(|end| matches!(end.far, Far::Plug(_)))
+        ends.filter(|end| matches!(end.far, FarEnd::Plug(_)))
             .map(|end| Arc::clone(&end.name))
             .collect()
     }
@@ -266,7 +266,7 @@ impl Fabric {
         };
         let up = self.cables[at].carrier();
         let fate = if up { Fate::Passed } else { Fate::Cut };
-        self.cables[at].note(now, end, &data, fate, true);
+        self.cables[at].note(now, end, &data, fate, Origin::Injected);
         if up {
             self.arrive(now, at, 1 - end, data);
         }
@@ -315,8 +315,8 @@ impl Fabric {
                         cable: Arc::clone(&cable.name),
                         end: Arc::clone(&end.name),
                         plug: match end.far {
-                            Far::Plug(plug) => Some(plug),
-                            Far::Switches(_) => None,
+                            FarEnd::Plug(plug) => Some(plug),
+                            FarEnd::Switches(_) => None,
                         },
                         up,
                         powered: end.powered,
@@ -393,7 +393,7 @@ impl Fabric {
             if cable.ends[end].powered {
                 cable.flows[end].counters.sent += 1;
                 cable.flows[end].counters.cut += 1;
-                cable.note(now, end, &data, Fate::Cut, false);
+                cable.note(now, end, &data, Fate::Cut, Origin::Sent);
             }
             return;
         }
@@ -406,7 +406,7 @@ impl Fabric {
         }
         let kept = data.clone();
         let fate = cable.flows[end].enter(now, data);
-        cable.note(now, end, &kept, fate, false);
+        cable.note(now, end, &kept, fate, Origin::Sent);
         self.drain(now, at, end);
     }
 
@@ -433,10 +433,17 @@ impl Fabric {
             }
         }
         match cable.ends[end].far {
-            Far::Plug(plug) => self.arrived.push_back((plug, data)),
-            Far::Switches(_) => self.switch(now, at, end, &data),
+            FarEnd::Plug(plug) => self.arrived.push_back((plug, data)),
+            FarEnd::Switches(_) => self.switch(now, at, end, &data),
         }
     }
+}
+
+/// Whether a frame is from a station, or the lab has made it up.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    Injected,
+    Sent,
 }
 
 impl Cable {
@@ -451,7 +458,7 @@ impl Cable {
     /// Whether the cable joins two stations without a switch.
     fn is_direct(&self) -> bool {
         let mut ends = self.ends.iter();
-        ends.all(|end| matches!(end.far, Far::Plug(_)))
+        ends.all(|end| matches!(end.far, FarEnd::Plug(_)))
     }
 
     /// Drops a frame that a part keeps from its receiver.
@@ -459,16 +466,16 @@ impl Cable {
         let counters = &mut self.flows[from].counters;
         counters.sent += 1;
         counters.parted += 1;
-        self.note(now, from, data, Fate::Parted, false);
+        self.note(now, from, data, Fate::Parted, Origin::Sent);
     }
 
-    fn note(&mut self, at: LabTime, from: usize, data: &[u8], fate: Fate, injected: bool) {
+    fn note(&mut self, at: LabTime, from: usize, data: &[u8], fate: Fate, origin: Origin) {
         let recorded = Recorded {
             at,
             from: Arc::clone(&self.ends[from].name),
             data: data.into(),
             fate,
-            injected,
+            injected: origin == Origin::Injected,
         };
         self.tape.add(self.medium == Medium::Ethernet, recorded);
     }

@@ -15,7 +15,7 @@ use crate::error::{Context, Result};
 
 /// A larger length is an error. QEMU's own limit is a little higher.
 const LONGEST: usize = 65_536;
-/// Socket buffer for a machine's network port, about as large as a card's ring.
+/// Socket buffer for a machine's network port, about as large as a NIC's ring.
 const FRAME_ROOM: usize = 256 * 1024;
 /// The smallest socket buffer that the host allows. A UART has hardly any buffer.
 const BYTE_ROOM: usize = 4096;

@@ -32,7 +32,7 @@ pub(crate) struct PortId(pub(crate) usize);
 
 /// The device at a plug.
 #[derive(Clone, Copy, Debug)]
-enum Behind {
+enum PluggedDevice {
     Port(PortId),
     Host(usize),
 }
@@ -50,7 +50,7 @@ pub(crate) struct World {
     journal: Arc<Journal>,
     ports: Vec<(Port, Use)>,
     hosts: Vec<Host>,
-    behind: HashMap<Plug, Behind>,
+    behind: HashMap<Plug, PluggedDevice>,
     pub(crate) router: Router,
     pub(crate) transits: Vec<Transit>,
     /// The tasks from here on are each paired with the index of their host.
@@ -85,7 +85,7 @@ impl World {
     pub(crate) fn add_wire(&mut self, port: Port, plug: Plug) -> PortId {
         let id = PortId(self.ports.len());
         self.ports.push((port, Use::Wire(plug)));
-        self.behind.insert(plug, Behind::Port(id));
+        self.behind.insert(plug, PluggedDevice::Port(id));
         id
     }
 
@@ -100,7 +100,7 @@ impl World {
     /// Adds a host, which is on at once.
     pub(crate) fn add_host(&mut self, host: Host) -> usize {
         let id = self.hosts.len();
-        self.behind.insert(host.plug, Behind::Host(id));
+        self.behind.insert(host.plug, PluggedDevice::Host(id));
         self.fabric.set_powered(host.plug, true);
         self.hosts.push(host);
         id
@@ -300,14 +300,14 @@ impl World {
             let mut moved = false;
             while let Some((plug, data)) = self.fabric.take() {
                 match self.behind.get(&plug) {
-                    Some(&Behind::Host(host)) => {
+                    Some(&PluggedDevice::Host(host)) => {
                         moved = true;
                         self.deliver(now, host, data);
                     }
-                    Some(Behind::Port(port)) if !self.ports[port.0].0.write(&data) => {
+                    Some(PluggedDevice::Port(port)) if !self.ports[port.0].0.write(&data) => {
                         self.fabric.overrun(plug);
                     }
-                    Some(Behind::Port(_)) | None => {}
+                    Some(PluggedDevice::Port(_)) | None => {}
                 }
             }
             if !moved {

@@ -103,7 +103,7 @@ pub fn run(times: usize, mut report: impl FnMut(&str)) -> impl Report {
     ModesReport { times, with_group, everywhere }
 }
 
-/// Moves a group by an operator's order. Returns the outage of its VIP's clients.
+/// Moves a group by an operator's command. Returns the outage of its VIP's clients.
 fn moved(story: &Story, vip: usize, to: &str) -> Duration {
     let before = story.now();
     let from = story.other(to);

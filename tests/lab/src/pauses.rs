@@ -1,6 +1,6 @@
-//! Notices when the host itself stands still, as a virtual machine does now and then.
+//! Notices when the host itself stalls, as a virtual machine does now and then.
 //!
-//! All nodes stand still with it. With the times for real machines, their leases then expire, as
+//! All nodes stall with it. With the times for real machines, their leases then expire, as
 //! they must.
 
 use std::ops::Range;

@@ -1,24 +1,24 @@
 //! A disk that the first two nodes mirror, and the promises about its data.
 //!
-//! Owns both copies and the connection between their kernels, which notice and finish everything at
-//! the next tick. A copy that accepts writes gets one after every event. What counts is only
-//! whether a copy has every acknowledged write.
+//! Owns both replicas and the connection between their kernels, which notice and finish everything
+//! at the next tick. A replica that accepts writes gets one after every event. What counts is only
+//! whether a replica has every acknowledged write.
 
-use kodo_engine::surface::{CopyState, CopyStatus};
+use kodo_engine::surface::{ReplicaState, ReplicaStatus};
 
 use crate::judge::{Broken, Mark};
 use crate::setting::{HOP, REPLICATION};
 use crate::state::{Cargo, Outcome};
 use crate::world::World;
 
-/// What is written on a disk about the two copies.
+/// What is written on a disk about the two replicas.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Flag {
     /// In sync when it was last written.
     Pair,
-    /// The other copy is outdated.
+    /// The other replica is outdated.
     Alone,
-    /// A resync into this copy has not ended.
+    /// A resync into this replica has not ended.
     Partial,
 }
 
@@ -37,14 +37,14 @@ struct Copy {
     flag: Flag,
     /// It has every acknowledged write.
     newest: bool,
-    /// The other copy has asked or been a primary, since this one became the primary.
+    /// The other replica has asked or been a primary, since this one became the primary.
     is_overtaken: bool,
     role: DrbdRole,
     /// The engine let it go on alone. The flag is on its way to the disk.
     going: bool,
     /// It was frozen when it should have been unmounted, and is as soon as it can.
     leaving: bool,
-    told: CopyStatus,
+    told: ReplicaStatus,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -71,7 +71,7 @@ impl Copies {
             role: DrbdRole::Secondary,
             going: false,
             leaving: false,
-            told: CopyStatus::default(),
+            told: ReplicaStatus::default(),
         };
         Copies { copies: [copy; 2], link: Link::Down }
     }
@@ -83,7 +83,7 @@ impl Copies {
         self.disconnect();
     }
 
-    /// A primary freezes, unless its disk says that the other copy is outdated.
+    /// A primary freezes, unless its disk says that the other replica is outdated.
     fn disconnect(&mut self) {
         for copy in &mut self.copies {
             if copy.role == DrbdRole::Primary && self.link == Link::Synced {
@@ -93,18 +93,18 @@ impl Copies {
         self.link = Link::Down;
     }
 
-    fn status(&self, n: usize) -> CopyStatus {
+    fn status(&self, n: usize) -> ReplicaStatus {
         let copy = &self.copies[n];
         let target = matches!(self.link, Link::From(source) if source != n);
         let state = match copy.flag {
-            Flag::Partial => CopyState::Unusable,
-            _ if target => CopyState::Unusable,
-            Flag::Alone => CopyState::Alone,
-            Flag::Pair if self.link == Link::Synced => CopyState::Synced,
-            Flag::Pair => CopyState::Unsure,
+            Flag::Partial => ReplicaState::Unusable,
+            _ if target => ReplicaState::Unusable,
+            Flag::Alone => ReplicaState::Alone,
+            Flag::Pair if self.link == Link::Synced => ReplicaState::Synced,
+            Flag::Pair => ReplicaState::Unsure,
         };
         let asks = matches!(copy.role, DrbdRole::Frozen | DrbdRole::Waiting) && !copy.going;
-        CopyStatus { state, asks, ..CopyStatus::default() }
+        ReplicaStatus { state, asks, ..ReplicaStatus::default() }
     }
 
     /// Whether the other node has begun to take a node's volume over. Only that explains a reset.
@@ -168,14 +168,14 @@ impl World<'_> {
         self.setting.cut(self.state.environment.cut) & REPLICATION == 0 && runs(0) && runs(1)
     }
 
-    /// Tells each engine what changed about its copy.
+    /// Tells each engine what changed about its replica.
     fn report_copies(&mut self) {
         let Some(mut disks) = self.state.copies else { return };
         for n in 0..2 {
             let status = disks.status(n);
             if self.state.nodes[n].brain.is_some() && disks.copies[n].told != status {
                 disks.copies[n].told = status;
-                let life = self.state.nodes[n].lives;
+                let life = self.state.nodes[n].incarnations;
                 self.fly(n, HOP, Cargo::Copy { status, life });
             }
         }
@@ -183,7 +183,7 @@ impl World<'_> {
     }
 
     fn volume(&mut self, n: usize, report: Outcome) {
-        let life = self.state.nodes[n].lives;
+        let life = self.state.nodes[n].incarnations;
         self.fly(n, HOP, Cargo::Volume { report, life });
     }
 
@@ -260,7 +260,7 @@ impl World<'_> {
     }
 }
 
-/// Connects both copies. The kernels compare the generations of their data.
+/// Connects both replicas. The kernels compare the generations of their data.
 fn connect(disks: &mut Copies) {
     let both = disks.copies;
     let source = match both.map(|copy| copy.flag) {

@@ -10,7 +10,7 @@ const SWITCHING: u64 = 3 * TICK;
 
 impl World<'_> {
     pub(crate) fn fence(&mut self, by: usize) {
-        self.fly(1 - by, SWITCHING, Cargo::PowerOff { life: self.state.nodes[by].lives });
+        self.fly(1 - by, SWITCHING, Cargo::PowerOff { life: self.state.nodes[by].incarnations });
     }
 
     pub(crate) fn query_power(&mut self, by: usize) {
@@ -35,7 +35,7 @@ impl World<'_> {
         self.state.judge.ends(n);
         self.state.judge.mark(Mark::Fenced);
         let peer = &self.state.nodes[1 - n];
-        let is_alive = peer.lives == life && peer.brain.is_some();
+        let is_alive = peer.incarnations == life && peer.brain.is_some();
         self.state.nodes[n].boots_at = is_alive.then_some(self.state.now + SWITCHING);
         if is_alive {
             self.fly(1 - n, HOP, Cargo::Fenced);

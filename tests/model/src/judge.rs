@@ -25,7 +25,7 @@ pub enum Broken {
     Reset,
     /// An assertion of the engine failed.
     Panicked,
-    /// A copy without every acknowledged write accepts writes.
+    /// A replica without every acknowledged write accepts writes.
     OldCopy,
     /// Both copies of mirrored data accept writes.
     TwoCopies,
@@ -65,11 +65,11 @@ pub enum Mark {
     Superseded = 16,
     /// The group moved as planned: stopped here, started there.
     Handover = 32,
-    /// A copy of mirrored data went on alone.
+    /// A replica of mirrored data went on alone.
     WentAlone = 64,
     /// A node took mirrored data over from a silent one.
     TookAlone = 128,
-    /// A copy was brought up to date again.
+    /// A replica was brought up to date again.
     Resynced = 256,
     /// A node was powered off by its peer.
     Fenced = 512,
@@ -122,10 +122,10 @@ struct Record {
     /// The newest tenure known to this incarnation, and its newest view.
     known: u64,
     view: u64,
-    /// Until then it may act beside another owner, because its clock stood still and it could not
+    /// Until then it may act beside another owner, because its clock stalled and it could not
     /// know.
     grace: u64,
-    /// Until then only its kernel's gate silences it, because its loop stands still, or did until
+    /// Until then only its kernel's gate silences it, because its loop stalls, or did until
     /// now.
     gated_until: u64,
     /// It heard of a newer owner, and must have stopped by then.
@@ -195,7 +195,7 @@ impl Judge {
         record.gated_until = 0;
     }
 
-    /// A machine continues whose clock stood still, or only its loop.
+    /// A machine continues whose clock stalled, or only its loop.
     pub(crate) fn resumes(&mut self, n: usize, stood: bool, now: u64, setting: &Setting) {
         if stood {
             // By its own clock, which may be slow.
@@ -205,7 +205,7 @@ impl Judge {
         }
     }
 
-    /// A node resets itself. That is allowed only if its loop stood still.
+    /// A node resets itself. That is allowed only if its loop stalled.
     pub(crate) fn resets(&mut self, n: usize, now: u64) {
         if now >= self.records[n].gated_until {
             self.breaks(Broken::Reset);
@@ -277,7 +277,7 @@ impl Judge {
                 self.breaks(Broken::EarlyTakeover);
             }
             // It has a successor now, and its machine has rebooted since.
-            if nodes[other].lives > life {
+            if nodes[other].incarnations > life {
                 self.records[other].tenure = Tenure::Over;
             }
         }
@@ -340,7 +340,7 @@ impl Judge {
             }
             judge.records[n].view = judge.records[n].view.max(view);
             let all = brain.engine.view().is_some_and(|view| view.members.len() == nodes.len());
-            if all && node.lives > 1 {
+            if all && node.incarnations > 1 {
                 judge.mark(Mark::Rebooted);
             }
         }

@@ -22,7 +22,7 @@ pub enum Move {
     Mend(usize),
     /// A machine is switched on.
     Boot(usize),
-    /// A machine that stood still continues.
+    /// A machine that stalled continues.
     Resume(usize),
     /// The arbiter answers these nodes from now on.
     Answer(u8),
@@ -30,9 +30,9 @@ pub enum Move {
     Cut(usize),
     /// A machine loses power and its memory.
     Crash(usize),
-    /// A machine stands still, and so does its clock.
+    /// A machine stalls, and so does its clock.
     Pause(usize),
-    /// A machine's loop stands still. Its clock and its kernel go on.
+    /// A machine's loop stalls. Its clock and its kernel go on.
     Stall(usize),
     /// The witness's program is restarted, with its records or without them.
     Restart {

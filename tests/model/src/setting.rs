@@ -20,7 +20,7 @@ pub(crate) const HELD: ResourceId = ResourceId(0);
 pub(crate) const VOLUME: ResourceId = ResourceId(1);
 /// Its service, where operators move it.
 pub(crate) const SERVICE: ResourceId = ResourceId(2);
-/// Among [`Shape::links`]: the connection of the two copies.
+/// Among [`Shape::links`]: the connection of the two replicas.
 pub(crate) const REPLICATION: u16 = 1 << 15;
 
 /// The largest number of nodes in a model.
@@ -48,7 +48,7 @@ pub enum Policy {
     /// The part that a ping group answers. The environment lets at most one part reach it at a
     /// time.
     Ping,
-    /// The part that a witness speaks for. It is the real one, has its own clock, and may be
+    /// The part that a witness votes for. It is the real one, has its own clock, and may be
     /// restarted.
     Witness,
     /// The part with more than half of the votes.
@@ -115,9 +115,9 @@ pub struct Budget {
     pub cuts: u8,
     /// Crashes, which erase a machine's memory.
     pub crashes: u8,
-    /// Machines that stand still, with their clocks.
+    /// Machines that stall, with their clocks.
     pub pauses: u8,
-    /// Loops that stand still, while clock and kernel go on.
+    /// Loops that stall, while clock and kernel go on.
     pub stalls: u8,
     /// Losses of the arbiter, and restarts of the witness.
     pub arbiter: u8,

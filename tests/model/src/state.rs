@@ -8,7 +8,7 @@ use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use kodo_engine::record::Table;
-use kodo_engine::surface::{CopyStatus, Report};
+use kodo_engine::surface::{ReplicaStatus, Report};
 use kodo_engine::witness::Granter;
 use kodo_engine::{BootId, Engine};
 
@@ -63,13 +63,13 @@ pub(crate) struct Node {
     /// It is switched on, and boots at this time.
     pub(crate) boots_at: Option<u64>,
     /// Number of incarnations so far.
-    pub(crate) lives: u8,
-    /// When its clock showed zero, and how long it has stood still since.
+    pub(crate) incarnations: u8,
+    /// When its clock showed zero, and how long it has stalled since.
     pub(crate) booted: u64,
     pub(crate) stood: u64,
-    /// Since when its clock stands still.
+    /// Since when its clock stalls.
     pub(crate) paused: Option<u64>,
-    /// Its loop stands still, but its clock does not.
+    /// Its loop stalls, but its clock does not.
     pub(crate) stalled: bool,
     /// Messages that arrived meanwhile.
     pub(crate) inbox: Vec<Cargo>,
@@ -91,7 +91,7 @@ impl Node {
         Node {
             brain: None,
             boots_at: None,
-            lives: 0,
+            incarnations: 0,
             booted: 0,
             stood: 0,
             paused: None,
@@ -206,9 +206,9 @@ pub(crate) enum Cargo {
     Power {
         is_off: bool,
     },
-    /// The state of the node's copy of it.
+    /// The state of the node's replica of it.
     Copy {
-        status: CopyStatus,
+        status: ReplicaStatus,
         life: u8,
     },
     /// A table reaches the node's state partition.

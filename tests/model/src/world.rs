@@ -111,7 +111,7 @@ impl World<'_> {
             if self.state.environment.reach & (1 << n) != 0 && !is_cut_off {
                 let node = &self.state.nodes[n];
                 let asked = node.local(now);
-                let life = node.lives;
+                let life = node.incarnations;
                 self.fly(n, HOP, Cargo::Pong { asked, life });
             }
         }
@@ -130,11 +130,11 @@ impl World<'_> {
         let now = self.state.now;
         let node = &mut self.state.nodes[n];
         node.boots_at = None;
-        node.lives += 1;
+        node.incarnations += 1;
         node.booted = now;
         node.stood = 0;
         node.next_ping = now;
-        let life = node.lives;
+        let life = node.incarnations;
         self.say(n, || format!("boots, life {life}"));
         let config = self.state.resizing.map_or_else(
             || self.setting.config(n),
@@ -218,7 +218,7 @@ impl World<'_> {
     }
 
     fn receive(&mut self, n: usize, what: Cargo) {
-        let lives = self.state.nodes[n].lives;
+        let incarnations = self.state.nodes[n].incarnations;
         match what {
             Cargo::Frame { from, life, tenure, holds, bytes } => {
                 let before = self.is_fellow(n, from);
@@ -257,7 +257,7 @@ impl World<'_> {
             Cargo::Power { is_off } => self.input(n, |engine, now| {
                 engine.handle_power(now, NodeId::from_index(1 - n), is_off);
             }),
-            Cargo::Report { report, life } if life == lives => {
+            Cargo::Report { report, life } if life == incarnations => {
                 if report == Outcome::Stopped {
                     self.state.nodes[n].acts = false;
                     self.state.judge.ends(n);
@@ -267,7 +267,7 @@ impl World<'_> {
                     engine.handle_report(now, HELD, report.report());
                 });
             }
-            Cargo::Volume { report, life } if life == lives => {
+            Cargo::Volume { report, life } if life == incarnations => {
                 self.input(n, |engine, now| {
                     engine.handle_report(now, VOLUME, report.report());
                 });
@@ -276,11 +276,11 @@ impl World<'_> {
                 self.state.nodes[n].table = table;
                 self.input(n, |engine, now| engine.handle_written(now, serial, Ok(())));
             }
-            Cargo::Copy { status, life } if life == lives => {
+            Cargo::Copy { status, life } if life == incarnations => {
                 self.say(n, || format!("its copy: {status:?}"));
-                self.input(n, |engine, now| engine.handle_copy(now, VOLUME, status));
+                self.input(n, |engine, now| engine.handle_replica_status(now, VOLUME, status));
             }
-            Cargo::Pong { asked, life } if life == lives => {
+            Cargo::Pong { asked, life } if life == incarnations => {
                 let asked = Duration::from_nanos(asked);
                 self.input(n, |engine, now| engine.handle_ping(now, asked));
             }
@@ -389,7 +389,7 @@ impl World<'_> {
         assert_eq!(resource, HELD, "the address");
         let epoch = self.engine(n).claim(GROUP).tenure;
         self.state.nodes[n].acts = true;
-        self.state.judge.begins(n, self.state.nodes[n].lives, epoch);
+        self.state.judge.begins(n, self.state.nodes[n].incarnations, epoch);
         self.report(n, HOP, Outcome::Started);
     }
 
@@ -403,7 +403,7 @@ impl World<'_> {
     }
 
     fn report(&mut self, n: usize, after: u64, report: Outcome) {
-        let life = self.state.nodes[n].lives;
+        let life = self.state.nodes[n].incarnations;
         self.fly(n, after, Cargo::Report { report, life });
     }
 
@@ -413,7 +413,7 @@ impl World<'_> {
         let claim = self.engine(from).claim(GROUP);
         let tenure = claim.tenure;
         let holds = claim.hold == Hold::Holding;
-        let life = self.state.nodes[from].lives;
+        let life = self.state.nodes[from].incarnations;
         let cut = self.setting.cut(self.state.environment.cut);
         for to in (0..self.state.nodes.len()).filter(|to| *to != from) {
             if cut & (1 << (from * NODES + to)) != 0 {

@@ -204,7 +204,7 @@ impl Checks {
         let declared_dead = self.declared_dead;
         let eye = Eye { machines, hearing, declared_dead };
         let found = self.takeover.bound(now, id, group, &eye);
-        // A machine whose clock stood still trusts the heartbeats that waited for it.
+        // A machine whose clock stalled trusts the heartbeats that waited for it.
         self.found(now, found.filter(|_| !self.exclusive.excused(now, id)));
     }
 
@@ -253,7 +253,7 @@ impl Checks {
         self.found(now, self.causes.fenced_each_other(now));
     }
 
-    /// Records that a node accepted an operator's order.
+    /// Records that a node accepted an operator's command.
     pub(crate) fn obeyed(&mut self, now: At, id: usize, wish: Wish, machines: &[Machine]) {
         if wish == Wish::TakeoverAnyway {
             let silent = |other: &usize| {

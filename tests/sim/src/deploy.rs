@@ -8,7 +8,7 @@ use core::time::Duration;
 
 use kodo_node::Node;
 use kodo_node::io::{Exit, Input, ServiceId, Token};
-use kodo_node::trial::{Check, Evidence, News, Run, Subject, Task};
+use kodo_node::trial::{Check, Evidence, Run, Subject, Task, TrialInput};
 
 use crate::clock::At;
 use crate::plan::{Cut, DeployPlan, FOR_GOOD, Flaw, Plan};
@@ -147,22 +147,22 @@ impl World {
 
     pub(crate) fn deploy_step(&mut self, id: usize, step: Step) {
         let news = match step {
-            Step::Reminder => return self.step(id, Input::Trial(News::Reminder)),
+            Step::Reminder => return self.step(id, Input::Trial(TrialInput::Reminder)),
             Step::Activate if self.site(id).active => return,
             Step::LateCrash(_) if !self.site(id).loaded => return,
             Step::LateCrash(generation) => {
                 return self.later(id, ms(0), Happening::Exits(0, generation, Exit::Code(1)));
             }
-            Step::Try(subject) => News::Try(subject),
-            Step::Cancel => News::Cancel,
+            Step::Try(subject) => TrialInput::Try(subject),
+            Step::Cancel => TrialInput::Cancel,
             Step::Activate => {
                 *self.site(id) = Site { active: true, has_new_settings: false, ..*self.site(id) };
-                self.step(id, Input::Trial(News::Activated));
+                self.step(id, Input::Trial(TrialInput::Activated));
                 self.go_on_deploying();
                 self.install(id, true);
                 return self.count_step(id);
             }
-            Step::Checked(token) => News::Checked(
+            Step::Checked(token) => TrialInput::Checked(
                 token,
                 match self.flaw() {
                     Some(Flaw::Check) => Check::Failed,
@@ -176,20 +176,20 @@ impl World {
                     Subject::Service(..) => self.site(id).installed = true,
                     Subject::Peers | Subject::Filter => self.site(id).has_new_settings = true,
                 }
-                News::Done(token, true)
+                TrialInput::Done(token, true)
             }
             Step::Undone(token) => {
                 let active = self.site(id).active;
                 self.site(id).has_new_settings = false;
                 self.install(id, active);
-                News::Done(token, true)
+                TrialInput::Done(token, true)
             }
         };
         self.step(id, Input::Trial(news));
         if matches!(step, Step::Applied(_, Subject::Peers)) {
             let are_refused = self.flaw() == Some(Flaw::Peers);
             let evidence = if are_refused { Evidence::Worse } else { Evidence::Good };
-            self.step(id, Input::Trial(News::Peers(evidence)));
+            self.step(id, Input::Trial(TrialInput::Peers(evidence)));
         }
         self.count_step(id);
     }

@@ -1,4 +1,4 @@
-//! Begins and ends faults, and gives operators' orders to nodes.
+//! Begins and ends faults, and gives operators' commands to nodes.
 
 use core::time::Duration;
 
@@ -65,7 +65,7 @@ impl World {
         self.refresh();
     }
 
-    /// Gives an operator's order to a machine, if its PID 1 runs.
+    /// Gives an operator's command to a machine, if its PID 1 runs.
     pub(crate) fn wish(&mut self, id: usize, wish: Wish) {
         let operator = Text::try_from("sim").unwrap_or_default();
         let node = |machine: usize| NodeId::from_index(self.machines[machine].plan.node);

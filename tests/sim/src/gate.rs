@@ -89,7 +89,7 @@ impl World {
         }
     }
 
-    /// A machine that announces a VIP without serving it must be the only one that speaks for it.
+    /// A machine that announces a VIP without serving it must be the only one that votes for it.
     pub(crate) fn check_reminder(&mut self, id: usize, frame: &[u8]) {
         let Packet::Arp(arp) = packet::parse(frame) else { return };
         let Some(group) = cluster::group_of(arp.sender) else { return };

@@ -114,7 +114,7 @@ pub(crate) struct Watchdog {
     pub(crate) granted: Duration,
     pub(crate) fed: At,
     pub(crate) due: At,
-    /// Since when its clock stands still.
+    /// Since when its clock stalls.
     pub(crate) stopped: Option<At>,
 }
 
@@ -173,7 +173,7 @@ impl Ills {
         ills
     }
 
-    /// The whole machine stands still.
+    /// The whole machine stalls.
     pub(crate) fn still(&self) -> bool {
         self.paused || self.stalled
     }

@@ -1,18 +1,18 @@
 //! A disk that the first two machines mirror, as the kernel's replication does it, and the promises
 //! about its data.
 //!
-//! Owns both copies: what is on disk, and what each kernel knows of the other one. A kernel notices
-//! late that the connection is broken, and its flags reach the disk late. While a primary is
-//! connected, a write is acknowledged only when both copies have it.
+//! Owns both replicas: what is on disk, and what each kernel knows of the other one. A kernel
+//! notices late that the connection is broken, and its flags reach the disk late. While a primary
+//! is connected, a write is acknowledged only when both replicas have it.
 //!
-//! Each machine whose copy accepts writes is assumed to write all the time. The judge counts the
+//! Each machine whose replica accepts writes is assumed to write all the time. The judge counts the
 //! acknowledged writes. [`promise`] has what the nodes owe in return.
 
 mod promise;
 
 use core::time::Duration;
 
-use kodo_node::io::{ActError, Action, CopyState, CopyStatus, Input, Token, VolumeId};
+use kodo_node::io::{ActError, Action, Input, ReplicaState, ReplicaStatus, Token, VolumeId};
 
 use crate::clock::At;
 use crate::plan::{File, Machine as Name, Wire};
@@ -33,25 +33,25 @@ const KO: Duration = ms(18_000);
 /// The only volume.
 const VOLUME: VolumeId = VolumeId(0);
 
-/// What is written on a disk about the two copies.
+/// What is written on a disk about the two replicas.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Mark {
     /// In sync when it was last written. More is not known.
     #[default]
     Pair,
-    /// The other copy is outdated.
+    /// The other replica is outdated.
     Alone,
-    /// A resync into this copy has not ended.
+    /// A resync into this replica has not ended.
     Partial,
 }
 
-/// A kernel's view of the other copy.
+/// A kernel's view of the other replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Link {
     #[default]
     Down,
     Synced,
-    /// This copy is sent to the other one.
+    /// This replica is sent to the other one.
     Source,
     Target,
 }
@@ -75,7 +75,7 @@ struct Copy {
     mark: Mark,
     newest: u64,
     data_id: u32,
-    /// The other disk has failed, or this copy has written alone, since they were last in sync.
+    /// The other disk has failed, or this replica has written alone, since they were last in sync.
     is_ahead: bool,
     /// Both copies were in sync for the stated time, and no exception of promise 16 has occurred
     /// since.
@@ -90,14 +90,14 @@ struct Copy {
     has_failed: bool,
     /// It has refused the last mount.
     was_refused: bool,
-    /// The other copy has asked or been a primary, since this one became the primary.
+    /// The other replica has asked or been a primary, since this one became the primary.
     is_overtaken: bool,
     /// Since when, and until when at least, the requests of a primary wait.
     blocked_since: Option<At>,
     blocked_until: At,
     /// The helper has noticed that.
     is_stalled: bool,
-    /// Since when both copies are in sync, and all machines reach each other.
+    /// Since when both replicas are in sync, and all machines reach each other.
     calm_since: Option<At>,
     link: Link,
     /// The connection that `link` is about.
@@ -110,7 +110,7 @@ struct Copy {
     /// The request to unmount a volume that was frozen.
     leaving: Option<Token>,
     /// What PID 1 was told last, and until when earlier reports are on their way.
-    told: Option<CopyStatus>,
+    told: Option<ReplicaStatus>,
     reported: At,
     /// The newest report that has reached PID 1 was a question.
     is_heard_asking: bool,
@@ -133,28 +133,28 @@ pub(crate) enum Step {
     Look,
     /// The resync of this connection has ended.
     Synced(u32),
-    /// The source's disk no longer says that the other copy is outdated.
+    /// The source's disk no longer says that the other replica is outdated.
     Cleared(u32),
-    /// The disk says that the other copy is outdated.
+    /// The disk says that the other replica is outdated.
     Flagged,
     /// The volume is mounted.
     Mounted(Token),
     /// The volume is unmounted.
     Unmounted(Token),
     /// PID 1 hears of this state.
-    Told(CopyStatus),
+    Told(ReplicaStatus),
 }
 
 impl Copy {
-    fn status(&self) -> CopyStatus {
+    fn status(&self) -> ReplicaStatus {
         let state = match (self.attached, self.mark, self.link) {
-            (false, ..) | (_, Mark::Partial, _) | (.., Link::Target) => CopyState::Unusable,
-            (_, Mark::Alone, _) => CopyState::Alone,
-            (.., Link::Synced) if !self.is_ahead => CopyState::Synced,
-            _ => CopyState::Unsure,
+            (false, ..) | (_, Mark::Partial, _) | (.., Link::Target) => ReplicaState::Unusable,
+            (_, Mark::Alone, _) => ReplicaState::Alone,
+            (.., Link::Synced) if !self.is_ahead => ReplicaState::Synced,
+            _ => ReplicaState::Unsure,
         };
         let asks = matches!(self.role, DrbdRole::Frozen | DrbdRole::Waiting(_)) && !self.flagging;
-        CopyStatus {
+        ReplicaStatus {
             state,
             asks,
             is_stalled: self.is_stalled,
@@ -164,17 +164,17 @@ impl Copy {
         }
     }
 
-    /// A copy that is ahead has begun a generation of its own.
+    /// A replica that is ahead has begun a generation of its own.
     fn current_id(&self) -> u32 {
         self.data_id + u32::from(self.is_ahead)
     }
 
     fn is_synced(&self) -> bool {
-        self.status().state == CopyState::Synced
+        self.status().state == ReplicaState::Synced
     }
 
-    /// The kernel has lost the other copy. A primary freezes, unless its disk says that the other
-    /// copy is outdated.
+    /// The kernel has lost the other replica. A primary freezes, unless its disk says that the
+    /// other copy is outdated.
     fn disconnect(&mut self) {
         if self.role == DrbdRole::Primary && self.link == Link::Synced {
             self.role = DrbdRole::Frozen;
@@ -275,10 +275,10 @@ impl World {
         self.report_copy(id);
     }
 
-    /// Whether a machine's status shows its copy as MAY BE OLD.
+    /// Whether a machine's status shows its replica as MAY BE OLD.
     pub(crate) fn is_shown_as_unsure(&self, id: usize) -> bool {
         let copy = self.mirror.as_ref().and_then(|mirror| mirror.copies.get(id));
-        copy.and_then(|copy| copy.told).is_some_and(|told| told.state == CopyState::Unsure)
+        copy.and_then(|copy| copy.told).is_some_and(|told| told.state == ReplicaState::Unsure)
     }
 
     /// Whether the requests of a machine's volume wait, so that its service can neither answer nor
@@ -310,7 +310,8 @@ impl World {
         if !ills.failed_volume && timed_out.is_none() {
             return true;
         }
-        // Real replication has a moment here in which one copy takes writes alone, without asking.
+        // Real replication has a moment here in which one replica takes writes alone, without
+        // asking.
         let was_connected = copy.link == Link::Synced && other.session == copy.session;
         let was_written = copy.role == DrbdRole::Primary || other.role == DrbdRole::Primary;
         copy.disconnect();
@@ -340,7 +341,7 @@ impl World {
         }
     }
 
-    pub(crate) fn copy_told(&mut self, id: usize, status: CopyStatus) {
+    pub(crate) fn copy_told(&mut self, id: usize, status: ReplicaStatus) {
         self.copy(id).is_heard_asking = status.asks;
         self.step(id, Input::Copy(VOLUME, status));
     }
@@ -385,8 +386,8 @@ impl World {
         }
     }
 
-    /// Connects both copies. The kernels compare the generations of their data, so they know which
-    /// copy is newer.
+    /// Connects both replicas. The kernels compare the generations of their data, so they know
+    /// which copy is newer.
     fn connect(&mut self, id: usize) {
         let both = [*self.copy(0), *self.copy(1)];
         let marks = both.map(|copy| copy.mark);
@@ -471,7 +472,7 @@ impl World {
         self.report_copy(1 - id);
     }
 
-    /// The engine lets the copy go on alone. The flag is on the disk some time later.
+    /// The engine lets the replica go on alone. The flag is on the disk some time later.
     pub(crate) fn copy_goes_alone(&mut self, id: usize) {
         let wait = self.machines[id].rng.time(ms(1), ms(60));
         let copy = self.copy(id);
@@ -532,7 +533,7 @@ impl World {
         }
         let other = *self.copy(1 - id);
         let copy = self.copy(id);
-        copy.was_refused = copy.status().state == CopyState::Unusable;
+        copy.was_refused = copy.status().state == ReplicaState::Unusable;
         copy.is_overtaken = false;
         let copy = *copy;
         if copy.was_refused {

@@ -202,7 +202,7 @@ pub enum Policy {
     Quorum,
     /// A majority of votes, or the half with the first node.
     QuorumFirst,
-    /// A majority of votes, or the half that the witness speaks for.
+    /// A majority of votes, or the half that the witness votes for.
     Witness,
     /// The part that has switched the other nodes off.
     Fence,
@@ -566,9 +566,9 @@ pub enum Fault {
     WitnessWithoutState,
     /// The witness is restarted at the end, with its state directory from the beginning.
     WitnessSnapshot,
-    /// The witness's host stands still, and so does its clock.
+    /// The witness's host stalls, and so does its clock.
     WitnessPause,
-    /// The witness's host stands still, but its clock does not.
+    /// The witness's host stalls, but its clock does not.
     WitnessStall,
     /// Random bytes reach a node on its serial lines.
     Noise {
@@ -583,7 +583,7 @@ pub enum Fault {
     Crash(usize, Duration),
     /// The hypervisor stops the machine and its clocks.
     Pause(usize),
-    /// The machine stands still, but its clocks do not.
+    /// The machine stalls, but its clocks do not.
     Stall(usize),
     /// PID 1 makes no progress, but the kernel goes on.
     Stuck(usize),
@@ -689,7 +689,7 @@ pub enum Tape {
     Own,
 }
 
-/// An operator's order.
+/// An operator's command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Wish {
     /// Move the first group to a node.

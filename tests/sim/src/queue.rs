@@ -95,7 +95,7 @@ pub(crate) enum Happening {
     /// The hook of a group's service ends. True if it promoted the instance, false if it demoted
     /// it.
     HookEnds(usize, Token, bool),
-    /// A probe child's answer reaches PID 1.
+    /// A probe process's answer reaches PID 1.
     Probed(Token, Result<i16, ProbeError>),
     /// A health check of this group's service still waits, and has this much time left.
     Probes(Token, usize, Duration),

@@ -1,7 +1,7 @@
 //! Every cable of the world, and its present faults.
 //!
 //! Owns the usual qualities, and combines them with the active faults. For each frame sent it
-//! returns the copies that arrive, with their delay and damage. It delivers nothing itself.
+//! returns the replicas that arrive, with their delay and damage. It delivers nothing itself.
 
 use core::time::Duration;
 
@@ -166,7 +166,7 @@ impl Wires {
         index(self.machines, wire)
     }
 
-    /// The copies of one frame that arrive.
+    /// The replicas of one frame that arrive.
     pub(crate) fn frame(&mut self, wire: Wire, out: bool) -> [Option<Copy>; 2] {
         let condition = self.condition(wire, out);
         if !condition.plugged || !condition.passes {
@@ -191,7 +191,7 @@ impl Wires {
         [first, twice.filter(|_| again)]
     }
 
-    /// The copy of one burst on a serial line that arrives, if any. It cannot be doubled or
+    /// The replica of one burst on a serial line that arrives, if any. It cannot be doubled or
     /// overtaken.
     pub(crate) fn burst(&mut self, wire: Wire, out: bool) -> Option<Copy> {
         let [first, _] = self.frame(wire, out);

@@ -20,7 +20,7 @@ use crate::rng::Rng;
 use crate::world::World;
 
 const MAC: Mac = [0x52, 0x54, 0, 0, 0, 0xcc];
-/// Frames that its port keeps while it stands still.
+/// Frames that its port keeps while it stalls.
 const BACKLOG: usize = 256;
 
 #[derive(Debug)]
@@ -40,9 +40,9 @@ pub(crate) struct Witness {
     turn: u32,
     /// An earlier state of its disk.
     snapshot: Option<Table>,
-    /// Its clock stands still.
+    /// Its clock stalls.
     paused: bool,
-    /// Whether it stands still, and the frames that arrived meanwhile.
+    /// Whether it stalls, and the frames that arrived meanwhile.
     still: bool,
     kept: Vec<Rc<Frame>>,
     rng: Rng,
@@ -146,7 +146,7 @@ impl World {
         self.witness.as_ref().is_some_and(|witness| witness.granter.is_some())
     }
 
-    /// Whether the witness stands still, writes, or runs without its disk.
+    /// Whether the witness stalls, writes, or runs without its disk.
     pub(crate) fn is_witness_busy(&self) -> bool {
         self.witness.as_ref().is_some_and(|it| it.still || it.writing.is_some() || it.lacks_disk)
     }

@@ -59,16 +59,26 @@ pub(crate) fn short(agent: &str) -> String {
     name.trim_end_matches(".service").to_ascii_lowercase()
 }
 
-/// Why a resource without a recipe is not carried over. `script`: it is an init or resource script.
-pub(crate) fn no_place(agent: &str, script: bool) -> &'static str {
-    reason("agent", &short(agent)).map(|reason| reason.text).unwrap_or(if script {
-        "no recipe runs this program: pass its script too, such as /etc/init.d/NAME, to \
+/// What runs a resource.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum AgentKind {
+    /// An init script or a resource script.
+    Script,
+    Ocf,
+}
+
+/// Why a resource without a recipe is not carried over.
+pub(crate) fn no_place(agent: &str, kind: AgentKind) -> &'static str {
+    reason("agent", &short(agent)).map(|reason| reason.text).unwrap_or(
+        if kind == AgentKind::Script {
+            "no recipe runs this program: pass its script too, such as /etc/init.d/NAME, to \
              import it as a service; or add its package or container as a `[[service]]` (see \
              `kodo init --example services`)"
-    } else {
-        "no recipe runs this program: add its package or container as a `[[service]]` (see \
+        } else {
+            "no recipe runs this program: add its package or container as a `[[service]]` (see \
              `kodo init --example services`)"
-    })
+        },
+    )
 }
 
 /// Whether a value consists of the characters of names, numbers and paths, and is unlikely to be a

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use super::scripts::Scripts;
 use super::text;
-use crate::model::agents::{DATABASE_START, database, no_place, recipe, setting};
+use crate::model::agents::{AgentKind, DATABASE_START, database, no_place, recipe, setting};
 use crate::model::draft::volumes::Mount;
 use crate::model::draft::{Draft, balancers};
 use crate::model::group::{Failback, Group, Member, Service};
@@ -149,7 +149,7 @@ fn group(
             }));
         } else {
             // Its arguments may be secret.
-            draft.lost(place, &shorten(agent), no_place(agent, true));
+            draft.lost(place, &shorten(agent), no_place(agent, AgentKind::Script));
         }
     }
     Group {

@@ -128,6 +128,13 @@ fn replaced(line: &str, new: &str, why: &str) -> String {
 
 const CONFINED: &str = "the node starts and confines the program";
 
+/// The protocol of a listener.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Protocol {
+    Udp,
+    Tcp,
+}
+
 impl Site<'_> {
     /// Carries over the files that match `pattern`, or reports at `place` that they are missing.
     /// Returns the old paths of those that were not carried over before.
@@ -166,11 +173,11 @@ impl Site<'_> {
         place: &Place,
         host: &str,
         ports @ (first, last): (u16, u16),
-        is_udp: bool,
+        protocol: Protocol,
     ) {
         let host = if matches!(host, "localhost" | "lo") { "127.0.0.1" } else { host };
         let address = host.parse().ok().filter(|address: &IpAddr| !address.is_unspecified());
-        let is_listed = !is_udp && last - first < LISTED_PORTS;
+        let is_listed = protocol == Protocol::Tcp && last - first < LISTED_PORTS;
         self.addresses.insert(address);
         self.ports.extend((first..=last).filter(|_| is_listed));
         let was = address.map_or(format!("listening on port {first}"), |address| {
@@ -181,7 +188,7 @@ impl Site<'_> {
             was,
             address,
             ports,
-            is_udp,
+            is_udp: protocol == Protocol::Udp,
             recipe: Some(self.program.name()),
             is_listed,
         });

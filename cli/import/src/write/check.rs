@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::net::{IpAddr, SocketAddr};
 
 use kodo_config::cluster::{Cluster, Recipe, Service};
-use kodo_config::filter::packet::{Fate, Journey, Packet, follow};
+use kodo_config::filter::packet::{Fate, Packet, Trace, follow};
 
 use super::CLIENT_PORT;
 use crate::model::behaviour::{Behaviour, Flow, Host, Listener, Server, Watch};
@@ -62,7 +62,7 @@ fn has_recipe(service: &Service, name: &str) -> bool {
 
 impl Check<'_> {
     /// Traces a packet that arrives at `port` of the first node.
-    fn follow(&self, packet: Packet, port: Option<&str>) -> Option<Journey> {
+    fn follow(&self, packet: Packet, port: Option<&str>) -> Option<Trace> {
         follow(&self.cluster, self.cluster.nodes.first()?, packet, port).ok()
     }
 
@@ -96,12 +96,12 @@ impl Check<'_> {
         let example = format!("a connection from {} to {}", packet.from.ip(), packet.to);
         match (self.follow(*packet, None), translation) {
             (
-                Some(Journey { fate: Fate::Forwarded, is_translated: false, .. }),
+                Some(Trace { fate: Fate::Forwarded, is_translated: false, .. }),
                 Some((place, was)),
             ) => {
                 self.lost(place, was, &format!("{example} keeps its source address: add a `[[nat]]` with a VIP on the outgoing LAN"));
             }
-            (Some(Journey { fate: Fate::Forwarded, .. }), _) => {}
+            (Some(Trace { fate: Fate::Forwarded, .. }), _) => {}
             (journey, _) => {
                 let fate = journey.map_or("without a route".to_owned(), |journey| journey.text);
                 self.lost(place, was, &format!("{example} is now {fate}. To forward it, set `forward = true` on both ports and in a `[[filter.allow]]`"));

@@ -1,6 +1,6 @@
 //! `[timing]`: never faster than the old cluster, within the limits of the cluster file.
 
-use kodo_engine::limits::BEATS_PER_DEADTIME;
+use kodo_engine::limits::HEARTBEATS_PER_DEADTIME;
 
 use super::refused::first_file;
 use crate::model::draft::{Draft, Timing};
@@ -15,7 +15,7 @@ const KEEPALIVE_MAX: Time = Time(10_000);
 /// The interval between two heartbeats.
 pub(super) fn keepalive(timing: &Timing) -> Time {
     let deadtime = timing.deadtime.min(DEADTIME_MAX);
-    let most = u64::try_from(BEATS_PER_DEADTIME).unwrap_or(u64::MAX);
+    let most = u64::try_from(HEARTBEATS_PER_DEADTIME).unwrap_or(u64::MAX);
     let keepalive = timing.keepalive.min(KEEPALIVE_MAX);
     if keepalive.0.saturating_mul(3) > deadtime.0 {
         Time((deadtime.0 / 4).max(1))

@@ -13,7 +13,7 @@ use crate::cluster::client::{Client, Failure, Stream};
 use crate::error::Error;
 
 /// How long an unanswered request is retried.
-const PATIENCE: Duration = Duration::from_secs(60);
+const TIMEOUT: Duration = Duration::from_secs(60);
 /// The pause between two attempts.
 const PAUSE: Duration = Duration::from_millis(200);
 /// Bytes of one read of the standard input.
@@ -68,7 +68,7 @@ impl Requests {
         loop {
             match self.client.bytes("POST", RUN, &sealed) {
                 Err(Failure::Uncertain(..) | Failure::Unreachable(_))
-                    if began.elapsed() < PATIENCE =>
+                    if began.elapsed() < TIMEOUT =>
                 {
                     std::thread::sleep(PAUSE);
                 }

@@ -22,7 +22,7 @@ pub(super) fn closing_advice(
     let images = format!("`kodo image --cluster {file} --out DIR`");
     let mut text = format!("\nEvery node that answers runs {file}.\n");
     text += &stored.describe();
-    let shared = nodes.share_updates();
+    let shared = nodes.share_changes();
     text += &match (stored.is_everywhere(), step) {
         (true, Some(KeyStep::Remove)) => format!(
             "The images still have the old key, and a node that cannot read its state partition \

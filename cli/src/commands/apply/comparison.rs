@@ -7,11 +7,11 @@ use kodo_api as api;
 use kodo_api::{FileRead, Install, Status};
 use kodo_config::cluster::Service;
 use kodo_config::words::and;
-use kodo_config::{Bundle, Cluster, Update, secrets};
+use kodo_config::{Bundle, ChangeSet, Cluster, secrets};
 use kodo_engine::Key;
 use kodo_sealed::bundle::NONCE;
 use kodo_sealed::history::History;
-use kodo_sealed::manifest::{AnyUpdate, Manifest};
+use kodo_sealed::manifest::{AnyChangeSet, Manifest};
 use kodo_simulation as simulation;
 use kodo_simulation::{Future, action};
 use kodo_sys::machine::random;
@@ -21,18 +21,19 @@ use super::roots;
 use super::roots::Deploys;
 use crate::cluster::client::Login;
 use crate::cluster::many_groups;
+use crate::cluster::many_groups::OtherSlots;
 use crate::cluster::nodes::{Node, Nodes};
 use crate::cluster::service_files::ServiceFiles;
 use crate::error::Error;
 use crate::output::terminal::say;
 
-/// All that an update consists of.
+/// All that a change consists of.
 pub(super) struct Content<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) bundle: Bundle,
     pub(super) served: &'a ServiceFiles,
     pub(super) deploys: Deploys,
-    /// The key of the active update, if content that a node lacks must come from the others.
+    /// The key of the active change, if content that a node lacks must come from the others.
     pub(super) active_key: Option<Key>,
 }
 
@@ -64,7 +65,7 @@ impl<'a> Comparison<'a> {
     ) -> Result<Self, Error> {
         let Content { cluster, bundle, served, deploys, active_key } = content;
         let statuses: Vec<_> = nodes.found.iter().map(|node| &node.status).collect();
-        many_groups::allow(cluster.groups.len(), &statuses, true)?;
+        many_groups::allow(cluster.groups.len(), &statuses, OtherSlots::Kept)?;
         let key = Key(random().map_err(Error::refused)?);
         let sealed = seal(bundle, served, &deploys, cluster, nodes, &key)?;
         let verdicts = verdicts(&nodes.found, &sealed, Step::Compare)?;
@@ -94,7 +95,7 @@ impl<'a> Comparison<'a> {
 
     /// Whether a node has the services' files, as far as its release reports them.
     pub(super) fn has_files(&self, status: &Status) -> bool {
-        !self.nodes.share_updates() || self.served.is_on(status)
+        !self.nodes.share_changes() || self.served.is_on(status)
     }
 
     /// Whether a node runs the cluster file, its packet filter and the services' files.
@@ -163,9 +164,13 @@ fn seal(
         let clocks = nodes.iter().flat_map(|node| &node.status.clock);
         let began_at = clocks.map(|clock| clock.time_ms).max().unwrap_or(0);
         let history = History { began_at, ..History::default() };
-        AnyUpdate::Listed(Manifest { number, bundle, key, listings, roots, history })
+        AnyChangeSet::Listed(Manifest { number, bundle, key, listings, roots, history })
     } else {
-        AnyUpdate::Inline(Update { number: Some(number), bundle, files: served.inline(nodes)? })
+        AnyChangeSet::Inline(ChangeSet {
+            number: Some(number),
+            bundle,
+            files: served.inline(nodes)?,
+        })
     };
     update.seal(key, &running, nonce).map_err(Error::refused)
 }

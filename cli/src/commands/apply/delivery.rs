@@ -38,13 +38,13 @@ const PROBES: u32 = 6;
 /// Megabytes between two reports of an upload's progress.
 const STEP: u64 = 10;
 
-/// An update whose content travels separately.
+/// A change whose content travels separately.
 pub(super) struct Delivery<'a> {
     pub(super) asked: &'a Apply,
     pub(super) nodes: &'a [Node],
     /// The key of its manifest.
     pub(super) key: &'a Key,
-    /// That of the active update, if content that this host lacks comes from the nodes.
+    /// That of the active change, if content that this host lacks comes from the nodes.
     pub(super) active_key: Option<&'a Key>,
     pub(super) cluster: &'a Cluster,
     pub(super) served: &'a ServiceFiles,
@@ -55,7 +55,7 @@ pub(super) struct Delivery<'a> {
     pub(super) restarted: &'a [&'a Service],
 }
 
-/// The nodes on which services run with the update.
+/// The nodes on which services run with the change.
 pub(super) type Tried<'a> = Vec<(&'a Node, &'a Service)>;
 
 impl<'a> Delivery<'a> {
@@ -187,7 +187,7 @@ impl<'a> Delivery<'a> {
     /// Runs the trial of a service on one node, preferably a node that runs the service but serves
     /// none of its clients. If the change needs a restart, repeats the trial on the other nodes
     /// that run the service, one at a time. The remaining nodes check a new root. Returns the nodes
-    /// on which the service runs with the update.
+    /// on which the service runs with the change.
     fn try_service(
         &self,
         service: &Service,

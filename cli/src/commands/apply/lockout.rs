@@ -16,7 +16,7 @@ use crate::output::terminal::say;
 use crate::wait;
 
 /// Starts a trial of the new packet filter on `node`, and fails unless this host can still connect
-/// during the trial. `sealed` is the update, and `hash` identifies its cluster file.
+/// during the trial. `sealed` is the change, and `hash` identifies its cluster file.
 pub(super) fn prevent(node: &Node, login: &Login, sealed: &[u8], hash: &str) -> Result<(), Error> {
     let name = &node.name;
     say(&format!("{name}: trying the packet filter\n"));

@@ -16,7 +16,7 @@ use crate::wait;
 /// Tries for a request that a busy node does not answer in time.
 const TRIES: usize = 5;
 
-/// Whether a node has installed the files of its active update. An earlier release does at once.
+/// Whether a node has installed the files of its active change. An earlier release does at once.
 pub(super) fn install(status: &Status) -> Install {
     applied(status).map_or(Install::Done, |applied| applied.install)
 }

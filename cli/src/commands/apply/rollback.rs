@@ -43,7 +43,7 @@ pub(crate) fn run(
     let login = access.login_or(None)?;
     let nodes = nodes::find(&local, access.places(&local)?, &login)?;
     let asked = Apply { file, yes: *yes, without: without.clone(), ..Apply::default() };
-    check_missing(&asked, &format!("rollback {service}"), false, &nodes)?;
+    check_missing(&asked, &format!("rollback {service}"), Mode::Rollback, &nodes)?;
     let number = |node: &&Node| node.status.active.as_ref().map(|active| active.number);
     let newest = nodes.found.iter().max_by_key(number).filter(|node| {
         node.status.active.as_ref().is_some_and(|active| active.versions.contains_key(service))
@@ -60,7 +60,7 @@ pub(crate) fn run(
     let is_deployed =
         |active: &api::ActiveConfiguration| active.versions[service].deployed_at.is_some();
     newest.status.active.as_ref().filter(|active| is_deployed(active)).ok_or_else(none)?;
-    let sealed = newest.client.bytes("GET", api::ACTIVE_UPDATE, b"")?;
+    let sealed = newest.client.bytes("GET", api::ACTIVE_CHANGE, b"")?;
     let mut active = Manifest::kept_for_any_image(sealed, &[kodo_sealed::peer_key(&local.keys)])
         .map_err(|_| {
             Error::refused("the nodes' images or cluster file have other keys than this host")

@@ -1,7 +1,7 @@
 //! Builds the root file systems that the nodes lack.
 //!
 //! A root is rebuilt when its settings or its source files on this host change, but not when Debian
-//! updates a package. So a change of an application never upgrades its database too.
+//! changes a package. So a change of an application never upgrades its database too.
 
 use std::collections::BTreeMap;
 use std::path::Path;

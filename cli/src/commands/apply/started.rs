@@ -1,4 +1,4 @@
-//! Waits until the services that an update or its rollback restarts are running again.
+//! Waits until the services that a change or its rollback restarts are running again.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,4 @@
-//! Reports whether an update survives a power loss of all nodes, as the nodes confirm it.
+//! Reports whether a change survives a power loss of all nodes, as the nodes confirm it.
 
 use std::fmt::Write as _;
 use std::time::{Duration, Instant};
@@ -12,11 +12,11 @@ use crate::error::Error;
 use crate::wait;
 
 /// Time without progress after which a node is not waited for. It reports a hanging disk sooner.
-const PATIENCE: Duration = Duration::from_secs(45);
+const TIMEOUT: Duration = Duration::from_secs(45);
 /// Progress is shown only once a write has taken this long.
 const USUAL_WRITE: Duration = Duration::from_secs(2);
 
-/// What is known of the update on one node's state partition.
+/// What is known of the change on one node's state partition.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Kept {
     Yes,
@@ -57,7 +57,7 @@ impl<'a> Stored<'a> {
         )
     }
 
-    /// Waits until the nodes have written the update, for as long as they make progress.
+    /// Waits until the nodes have written the change, for as long as they make progress.
     pub(super) fn awaited(nodes: &'a [Node]) -> Stored<'a> {
         Stored(nodes.iter().map(|node| (node.name.as_str(), await_write(node))).collect())
     }
@@ -100,18 +100,19 @@ impl<'a> Stored<'a> {
         text
     }
 
-    /// The command's result. A node without a state partition is no error: it was set up that way.
+    /// The command's result. A node without a state partition is not an error: it was set up that
+    /// way.
     ///
     /// # Errors
-    /// If a state partition lacks the update, or may lack it.
+    /// If a state partition lacks the change, or may lack it.
     pub(super) fn result(&self) -> Result<(), Error> {
         let hint = "kodo status; correct what it reports, and run this command again";
         if self.has_failed() {
-            Err(Error::refused("the update is active, but a state partition does not keep it")
+            Err(Error::refused("the change is active, but a state partition does not keep it")
                 .hint(hint))
         } else if self.is_unknown() {
             Err(Error::unknown(
-                "the update is active, but a node has not confirmed that it is stored",
+                "the change is active, but a node has not confirmed that it is stored",
             )
             .hint(hint))
         } else {
@@ -137,7 +138,7 @@ fn await_write(node: &Node) -> Kept {
             Err(Failure::Unauthorised(..)) => return Ok(Kept::Unreported),
             Err(_) => {}
         }
-        if advanced_at.elapsed() >= PATIENCE {
+        if advanced_at.elapsed() >= TIMEOUT {
             Ok(Kept::Unknown)
         } else if begun.elapsed() < USUAL_WRITE {
             Err(wait::QUIETLY)

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kodo_api::{Install, Order, Status};
+use kodo_api::{Install, OperatorCommand, Status};
 use kodo_config::Cluster;
 use kodo_config::words::and;
 
@@ -61,7 +61,7 @@ pub(super) fn run(
         say("The new `files` were not tested: a node runs an earlier release.\n");
     }
     if has_new_file {
-        match nodes.found[0].client.order(&Order::Adopt { hash: hash.clone() }) {
+        match nodes.found[0].client.order(&OperatorCommand::Adopt { hash: hash.clone() }) {
             // The command may have arrived. The nodes' status shows whether it did.
             Ok(_) | Err(Failure::Uncertain(..)) => {}
             Err(Failure::Refused(place, error)) => {
@@ -97,7 +97,7 @@ fn try_out(
 
 /// Adds to an error before the switch that the cluster is as it was.
 fn note_not_applied(error: Error) -> Error {
-    error.followed_by("The update was not applied: all nodes keep their previous files.")
+    error.followed_by("The change was not applied: all nodes keep their previous files.")
 }
 
 /// How long the switch may take. Services that the new file changes must stop first.

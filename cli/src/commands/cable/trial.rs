@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use kodo_engine::codec::{self, Beat};
+use kodo_engine::codec::{self, Heartbeat};
 use kodo_netstack::limits;
 use kodo_netstack::serial::Decoder;
 
@@ -42,7 +42,7 @@ pub(super) enum Other {
 pub(super) struct Node {
     /// Cluster id of the newest heartbeat.
     pub(super) cluster: u32,
-    pub(super) beat: Box<Beat>,
+    pub(super) beat: Box<Heartbeat>,
     /// Bytes of the newest heartbeat, to check them with a key.
     pub(super) bytes: Vec<u8>,
     /// Send times of all heartbeats, in milliseconds since the node booted.
@@ -95,6 +95,13 @@ pub(super) struct Trial {
     sent: u32,
     /// Time for the next frame.
     due: Duration,
+}
+
+/// How far the test is on this host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Stage {
+    Over,
+    Running,
 }
 
 impl Trial {
@@ -192,7 +199,7 @@ impl Trial {
         if now < self.due || matches!(self.other, Other::Node(_)) {
             return None;
         }
-        let frame = self.frame(false).encode();
+        let frame = self.frame(Stage::Running).encode();
         let bits = 10 * frame.len() as u64;
         self.due = now
             + match self.first {
@@ -205,14 +212,14 @@ impl Trial {
     /// The last frames. They tell the other end that it need not wait for more.
     pub(super) fn farewells(&mut self) -> Vec<heapless::Vec<u8, { limits::SERIAL }>> {
         match self.other {
-            Other::Cable(_) => (0..FAREWELLS).map(|_| self.frame(true).encode()).collect(),
+            Other::Cable(_) => (0..FAREWELLS).map(|_| self.frame(Stage::Over).encode()).collect(),
             _ => Vec::new(),
         }
     }
 
-    fn frame(&mut self, over: bool) -> Frame {
+    fn frame(&mut self, stage: Stage) -> Frame {
         self.sent += 1;
-        Frame { run: self.run, number: self.sent, tally: self.tally(), over }
+        Frame { run: self.run, number: self.sent, tally: self.tally(), over: stage == Stage::Over }
     }
 
     /// When to call [`Trial::next_frame`] and [`Trial::is_over`] again.

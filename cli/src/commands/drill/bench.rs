@@ -4,7 +4,7 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
-use kodo_api::{self as api, GroupState, Health, Order, Prediction, Status};
+use kodo_api::{self as api, GroupState, Health, OperatorCommand, Prediction, Status};
 use kodo_config::Cluster;
 use kodo_config::cluster::SplitBrain;
 use kodo_config::explain::Outages;
@@ -52,7 +52,7 @@ pub(super) fn status(node: &Node) -> Outcome<Status> {
 }
 
 /// Sends an operator's command to a node.
-pub(super) fn order(node: &Node, order: &Order) -> Outcome {
+pub(super) fn order(node: &Node, order: &OperatorCommand) -> Outcome {
     node.client.order(order).map(drop).map_err(|failure| failure.to_string())
 }
 
@@ -111,9 +111,9 @@ impl Bench<'_> {
     fn check_health(&self) -> Outcome {
         self.nodes.iter().try_for_each(|node| {
             let status = status(node)?;
-            // The crashes of this test are no reason for a quarantine.
+            // The crashes of this test are not a reason for a quarantine.
             if status.nodes.iter().any(|other| other.name == node.name && other.quarantined) {
-                order(node, &Order::Standby { node: node.name.clone(), on: false })?;
+                order(node, &OperatorCommand::Standby { node: node.name.clone(), on: false })?;
             }
             let moving = status
                 .groups
@@ -230,7 +230,11 @@ impl Bench<'_> {
                 if bench.can_move(group, node)? {
                     order(
                         node,
-                        &Order::Move { group: group.clone(), node: node.name.clone(), once: true },
+                        &OperatorCommand::Move {
+                            group: group.clone(),
+                            node: node.name.clone(),
+                            once: true,
+                        },
                     )?;
                     bench.await_move(group, node)?;
                 }
@@ -263,7 +267,11 @@ impl Bench<'_> {
                 } else {
                     order(
                         home,
-                        &Order::Move { group: group.name.clone(), node: home.name.clone(), once },
+                        &OperatorCommand::Move {
+                            group: group.name.clone(),
+                            node: home.name.clone(),
+                            once,
+                        },
                     )
                 }
             });

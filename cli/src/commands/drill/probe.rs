@@ -1,19 +1,18 @@
 //! The client of `kodo drill all`: tries each VIP all the time, and measures how long it gets no
 //! answer.
 
-use std::fmt;
-use std::io;
 use std::net::{IpAddr, SocketAddr, TcpStream};
 use std::sync::atomic::{AtomicU16, Ordering};
 use std::sync::{Arc, Mutex, MutexGuard, PoisonError, Weak};
 use std::time::{Duration, Instant};
+use std::{fmt, io};
 
 use kodo_config::Cluster;
 use kodo_config::cluster::{Group, Member, Protocol};
 use kodo_sys::icmp::Echo;
 
 /// Shorter than the time after which TCP repeats its SYN.
-const PATIENCE: Duration = Duration::from_millis(900);
+const TIMEOUT: Duration = Duration::from_millis(900);
 
 /// What is tried.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -70,11 +69,11 @@ impl Target {
     pub(super) fn attempt(self) -> io::Result<()> {
         static SEQUENCE: AtomicU16 = AtomicU16::new(0);
         match self {
-            Target::Connect(address) => TcpStream::connect_timeout(&address, PATIENCE).map(drop),
+            Target::Connect(address) => TcpStream::connect_timeout(&address, TIMEOUT).map(drop),
             Target::Ping(address) => Echo::open(address, None)?.ping(
                 SEQUENCE.fetch_add(1, Ordering::Relaxed),
                 0,
-                PATIENCE,
+                TIMEOUT,
             ),
         }
     }

@@ -2,7 +2,9 @@
 
 use std::time::{Duration, Instant};
 
-use kodo_api::{self as api, DrillKind, Event, EventKind, Events, Order, Processes, Status};
+use kodo_api::{
+    self as api, DrillKind, Event, EventKind, Events, OperatorCommand, Processes, Status,
+};
 
 use super::bench::{Bench, Outcome, order, status};
 use crate::cluster::nodes::Node;
@@ -37,7 +39,7 @@ fn kill_services(bench: &mut Bench<'_>, node: &Node) -> Outcome {
         |outages| Some(outages.service),
         |bench| {
             let known = events(node)?.last().map(|event| event.seq);
-            order(node, &Order::Drill { kind: DrillKind::ServiceKill })?;
+            order(node, &OperatorCommand::Drill { kind: DrillKind::ServiceKill })?;
             bench.expect(|| {
                 let is_noticed = events(node)?
                     .iter()
@@ -60,7 +62,7 @@ fn kill_services(bench: &mut Bench<'_>, node: &Node) -> Outcome {
                         group.name
                     ));
                 }
-                order(node, &Order::Cleanup { group: group.name })?;
+                order(node, &OperatorCommand::Cleanup { group: group.name })?;
             }
             Ok(remarks.join("; "))
         },
@@ -78,7 +80,7 @@ fn crash(
 ) -> Outcome<Duration> {
     let before = status(node)?;
     let began = Instant::now();
-    order(node, &Order::Drill { kind })?;
+    order(node, &OperatorCommand::Drill { kind })?;
     let is_back = || {
         (boot_id(&status(node)?) != boot_id(&before))
             .then(|| began.elapsed())

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use clap::Args;
 use kodo_config::cluster::Endpoint;
-use kodo_config::filter::packet::{Journey, Packet, follow};
+use kodo_config::filter::packet::{Packet, Trace, follow};
 use kodo_config::filter::{protocol_name, protocol_number};
 use kodo_generators::nftables::hook;
 use kodo_settings::filter::{Chain, Rule};
@@ -99,7 +99,7 @@ pub(crate) fn run(asked: &Arguments, cluster_file: &Path) -> Result<(), Error> {
         ))
     };
     let node = node.ok_or_else(unknown)?;
-    let Journey { port, rules, fate, text, .. } =
+    let Trace { port, rules, fate, text, .. } =
         follow(&cluster, node, packet, asked.port.as_deref()).map_err(Error::refused)?;
     let printed = |rule: &Rule| format!("{} {}", rule.matches, rule.action).trim().to_owned();
     if asked.json {

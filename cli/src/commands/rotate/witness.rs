@@ -20,7 +20,7 @@ use crate::output::terminal::say;
 use crate::wait;
 
 /// Time for the operator to restart the witness, and for its hold-off.
-const PATIENCE: Duration = Duration::from_secs(15 * 60);
+const TIMEOUT: Duration = Duration::from_secs(15 * 60);
 /// Timeout of one query to the witness.
 const ANSWER: Duration = Duration::from_secs(1);
 /// Queries without an answer after which a key counts as refused.
@@ -83,7 +83,7 @@ pub(super) fn hand_over(
     let has_file =
         |_| answers(cluster, witness, new) && answers(cluster, witness, old) == keeps_old;
     let pending = || "waiting for the witness to use that file".to_owned();
-    wait::until(PATIENCE, || (0..TRIES).all(has_file).then_some(()).ok_or_else(pending))
+    wait::until(TIMEOUT, || (0..TRIES).all(has_file).then_some(()).ok_or_else(pending))
         .map_err(|_| Error::unknown(format!("the witness {address} does not run with {path}")))
 }
 
@@ -105,6 +105,6 @@ pub(super) fn await_votes(nodes: &Nodes) -> Result<(), Error> {
         // A node queries the witness at each heartbeat. Until then it reports the state before the
         // restart.
         sleep(ANSWER);
-        node.client.watch(PATIENCE, votes)?.map_err(Error::unknown)
+        node.client.watch(TIMEOUT, votes)?.map_err(Error::unknown)
     })
 }

@@ -6,7 +6,7 @@
 //!
 //! No node is touched while another one is away, on trial, or unhealthy with the new image. A node
 //! decides by itself whether it may leave. For nodes of an older release the machine decides, from
-//! the report that precedes the order.
+//! the report that precedes the command.
 
 use std::time::Duration;
 
@@ -19,7 +19,7 @@ use crate::error::Error;
 const BOOT: Duration = Duration::from_secs(30 * 60);
 /// A node that fell silent less than this long ago may be rebooting for an interrupted update.
 const RECENT: Duration = Duration::from_secs(5 * 60);
-/// Time for a running node to answer, to find its disk, or to react to an order.
+/// Time for a running node to answer, to find its disk, or to react to a command.
 const ANSWER: Duration = Duration::from_secs(60);
 /// Time for a node to become healthy with the new image, where it does not judge that itself.
 const RECOVER: Duration = Duration::from_secs(180);
@@ -336,7 +336,7 @@ impl Machine {
                 self.failure = Some(stays(&name, why));
                 return self.enter(now, Phase::Undo(n));
             }
-            // The order was lost.
+            // The command was lost.
             Some(_) if waited >= ANSWER => return self.enter(now, Phase::Leave(n)),
             Some(_) | None => "reboots",
         };

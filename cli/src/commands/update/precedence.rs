@@ -13,7 +13,7 @@ use kodo_config::{Bundle, Cluster};
 use kodo_engine::Key;
 use kodo_sealed::bundle::whole;
 use kodo_sealed::history::describe;
-use kodo_sealed::manifest::{AnyUpdate, Manifest};
+use kodo_sealed::manifest::{AnyChangeSet, Manifest};
 use kodo_sealed::root::{self, Roots};
 use kodo_sys::machine::random;
 use kodo_transport::tls::Validity;
@@ -41,6 +41,13 @@ pub(super) enum Fate {
     Replaced {
         by_older: bool,
     },
+}
+
+/// Whether the nodes have the new image yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum NewImage {
+    Installed,
+    Planned,
 }
 
 impl Configuration {
@@ -102,12 +109,12 @@ impl Configuration {
     }
 
     /// A note that names the nodes on which an applied configuration overrides the image's. Empty
-    /// if there are none. `is_installed` only selects the tense.
-    pub(super) fn overridden(&self, statuses: &[&Status], is_installed: bool) -> String {
+    /// if there are none.
+    pub(super) fn overridden(&self, statuses: &[&Status], image: NewImage) -> String {
         let wins = |status: &&&Status| {
             applied(status).is_some_and(|active| {
                 // Only a node that runs the image knows whether a deployed root stays.
-                let is_deployed = is_installed && deployed(active).next().is_some();
+                let is_deployed = image == NewImage::Installed && deployed(active).next().is_some();
                 self.keeps(active)
                     && (is_deployed
                         || (&active.file, &active.files) != (&self.active.file, &self.active.files))
@@ -116,8 +123,11 @@ impl Configuration {
         let nodes: Vec<_> = statuses.iter().filter(wins).collect();
         let Some(file) = nodes.first().map(|status| &status.file) else { return String::new() };
         let names = and(&nodes.iter().map(|status| &status.node).collect::<Vec<_>>());
-        let (verb, when) =
-            if is_installed { ("is", "") } else { ("will be", " after this update") };
+        let (verb, when) = if image == NewImage::Installed {
+            ("is", "")
+        } else {
+            ("will be", " after this update")
+        };
         format!(
             "note: the image's configuration {verb} overridden on {names} by the last `kodo apply` \
              (file {file}), which was made on an image with the same cluster file and `files`\n  \
@@ -178,7 +188,7 @@ impl Configuration {
         active: &ActiveConfiguration,
         key: &Key,
     ) -> Option<Vec<String>> {
-        let update = AnyUpdate::Listed(Manifest {
+        let update = AnyChangeSet::Listed(Manifest {
             number: active.number,
             bundle: self.bundle.clone(),
             key: Key(random().ok()?),

@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use kodo_api::{CopyState, Order, VolumeKind};
+use kodo_api::{CopyState, OperatorCommand, VolumeKind};
 use kodo_sealed::disks::{Command, Request, Step};
 
 use super::{Arguments, Found};
@@ -32,8 +32,8 @@ pub(super) fn run(asked: &Arguments, cluster: &Path, found: &[Found]) -> Result<
     let mut must_start = !volume.mounted;
     session.follow(&plan, |step| {
         if *step == Step::AwaitingGroup && std::mem::take(&mut must_start) {
-            client.order(&Order::Cleanup { group: group.name.clone() })?;
-            client.order(&Order::Move {
+            client.order(&OperatorCommand::Cleanup { group: group.name.clone() })?;
+            client.order(&OperatorCommand::Move {
                 group: group.name.clone(),
                 node: node.clone(),
                 once: true,

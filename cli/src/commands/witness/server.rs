@@ -55,13 +55,13 @@ struct Client {
     nodes: Vec<String>,
     codecs: Vec<Codec>,
     granter: Granter,
-    askers: [Option<Asker>; NODES],
+    askers: [Option<KnownNode>; NODES],
     /// The holders of grants in the last log line about them.
     told: Vec<(NodeId, NodeSet)>,
 }
 
 /// State of a node, from its questions.
-struct Asker {
+struct KnownNode {
     boot: u64,
     from: SocketAddr,
     /// Time of its newest fresh question.
@@ -74,9 +74,9 @@ struct Asker {
     unheard: bool,
 }
 
-impl Asker {
-    fn new(question: &Question, from: SocketAddr) -> Asker {
-        Asker {
+impl KnownNode {
+    fn new(question: &Question, from: SocketAddr) -> KnownNode {
+        KnownNode {
             boot: question.boot,
             from,
             fresh: None,
@@ -335,7 +335,8 @@ impl Client {
         }
         let said = known.and_then(|known| known.said);
         let said = self.refusal(now, question, answer, hold_off, said, lines);
-        self.askers[n] = Some(Asker { fresh: Some(now), said, ..Asker::new(question, from) });
+        self.askers[n] =
+            Some(KnownNode { fresh: Some(now), said, ..KnownNode::new(question, from) });
     }
 
     /// Every node begins with a question that is not fresh. If no fresh one follows for long, the
@@ -349,7 +350,7 @@ impl Client {
     ) {
         let name = self.node(question.node);
         let asker = &mut self.askers[question.node.index()];
-        let asker = asker.get_or_insert(Asker::new(question, from));
+        let asker = asker.get_or_insert(KnownNode::new(question, from));
         let run = asker.unproven.filter(|(_, newest)| now - *newest < AGAIN);
         let (first, _) = *asker.unproven.insert((run.map_or(now, |(first, _)| first), now));
         if now - first >= AGAIN && !asker.unheard {

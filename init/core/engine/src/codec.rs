@@ -1,7 +1,7 @@
 //! The heartbeat's layout on the wire.
 //!
 //! Owns the layout, the MAC and every check that needs no memory. Any bytes decode to a valid
-//! [`Beat`] or a typed reject. Freshness needs memory, and is checked elsewhere.
+//! [`Heartbeat`] or a typed reject. Freshness needs memory, and is checked elsewhere.
 //!
 //! ```text
 //! version 4 | cluster id 4, LE | body (postcard) | MAC 16
@@ -110,7 +110,7 @@ pub struct Core {
     pub epoch: u64,
     /// Version of the plan that it makes (coordinator) or follows, under its view.
     pub plan: u32,
-    /// The state of its disk, which holds operators' orders.
+    /// The state of its disk, which holds operators' commands.
     pub disk: Disk,
     /// Its report on each group of its file.
     pub groups: Vec<GroupLine, { limits::GROUPS }>,
@@ -156,7 +156,7 @@ pub struct GroupLine {
     /// The group's phase there. Other groups may wait for it.
     pub phase: Phase,
     /// Promotion score of its instance. `None` if this group cannot promote it. For a group with
-    /// mirrored data, bits that say how its copy is. For one with balancers or routes, how many
+    /// mirrored data, bits that say how its replica is. For one with balancers or routes, how many
     /// lack servers.
     pub fit: Option<i16>,
     /// The plan's line for the group. `None` if it is not planned yet.
@@ -174,7 +174,7 @@ pub struct Assigned {
 
 /// The echo: the newest heartbeats that a sender heard of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Hears {
+pub struct Echo {
     /// The node heard.
     pub node: NodeId,
     /// Its incarnation.
@@ -204,16 +204,16 @@ pub enum Acceptance {
 
 /// A decoded heartbeat: authentic, of this cluster, every value in range.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Beat {
+pub struct Heartbeat {
     /// The sender's state and reports.
     pub core: Core,
     /// Its echoes.
-    pub hears: Vec<Hears, { 2 * limits::NODES }>,
+    pub hears: Vec<Echo, { 2 * limits::NODES }>,
     /// Its statements about volumes, and some of the operator registers it knows.
     pub registers: Vec<Register, { limits::REGISTERS }>,
 }
 
-impl Beat {
+impl Heartbeat {
     /// The sender's incarnation.
     pub fn boot(&self) -> BootId {
         BootId(self.core.boot)
@@ -225,7 +225,7 @@ impl Beat {
     }
 
     /// The echo of one incarnation of a node.
-    pub fn echo(&self, node: NodeId, boot: BootId) -> Option<&Hears> {
+    pub fn echo(&self, node: NodeId, boot: BootId) -> Option<&Echo> {
         self.hears.iter().find(|hears| hears.node == node && hears.boot == boot.0)
     }
 }
@@ -264,7 +264,7 @@ impl Codec {
     pub fn seal(
         &self,
         core: &Core,
-        hears: impl Iterator<Item = Hears>,
+        hears: impl Iterator<Item = Echo>,
         registers: impl Iterator<Item = Register>,
         budget: usize,
     ) -> Frame {
@@ -299,17 +299,17 @@ impl Codec {
     ///
     /// # Errors
     /// [`Reject::Malformed`], [`Reject::OtherCluster`] or [`Reject::Forged`].
-    pub fn open(&self, bytes: &[u8]) -> Result<Beat, Reject> {
+    pub fn open(&self, bytes: &[u8]) -> Result<Heartbeat, Reject> {
         self.open_in(bytes, &mut None).cloned()
     }
 
-    /// The same without moving the result: a [`Beat`] has room for the largest cluster, and
+    /// The same without moving the result: a [`Heartbeat`] has room for the largest cluster, and
     /// copying that costs more than decoding a pair's heartbeat.
     pub(crate) fn open_in<'a>(
         &self,
         bytes: &[u8],
-        place: &'a mut Option<Beat>,
-    ) -> Result<&'a Beat, Reject> {
+        place: &'a mut Option<Heartbeat>,
+    ) -> Result<&'a Heartbeat, Reject> {
         if bytes.len() < HEADER + MAC || bytes.len() > limits::HEARTBEAT || bytes[0] != VERSION {
             return Err(Reject::Malformed);
         }
@@ -350,7 +350,7 @@ impl Codec {
     }
 
     /// Checks that every value is in range, so that later code may index and count with it.
-    fn valid(&self, beat: &Beat) -> bool {
+    fn valid(&self, beat: &Heartbeat) -> bool {
         let node = |node: NodeId| node.index() < self.nodes;
         let count = |count: u64| count < COUNT_LIMIT;
         let all = NodeSet::first(self.nodes);
@@ -372,7 +372,7 @@ impl Codec {
                 && line.assigned.is_none_or(|assigned| assigned.nodes.is_subset(all))
         };
         let hears =
-            |hears: &Hears| node(hears.node) && count(hears.heard) && hears.granted <= hears.heard;
+            |hears: &Echo| node(hears.node) && count(hears.heard) && hears.granted <= hears.heard;
         node(core.sender)
             && count(core.uptime)
             && count(core.seq)
@@ -399,7 +399,7 @@ impl Codec {
 
 /// Decodes a heartbeat and its cluster id without checking the MAC. For a person who tries a cable;
 /// no decision may rest on it.
-pub fn read_unverified(bytes: &[u8]) -> Option<(u32, Beat)> {
+pub fn read_unverified(bytes: &[u8]) -> Option<(u32, Heartbeat)> {
     let body = bytes.strip_prefix(&[VERSION])?;
     let (cluster_id, rest) = body.split_first_chunk()?;
     let (signed, _) = rest.split_last_chunk::<MAC>()?;
@@ -424,9 +424,9 @@ pub(crate) fn append<T: Serialize>(bytes: &mut [u8], end: &mut usize, value: &T)
     }
 }
 
-fn decode<'a>(body: &[u8], place: &'a mut Option<Beat>) -> Option<&'a Beat> {
+fn decode<'a>(body: &[u8], place: &'a mut Option<Heartbeat>) -> Option<&'a Heartbeat> {
     let (core, rest) = postcard::take_from_bytes::<Core>(body).ok()?;
-    let beat = place.insert(Beat { core, hears: Vec::new(), registers: Vec::new() });
+    let beat = place.insert(Heartbeat { core, hears: Vec::new(), registers: Vec::new() });
     let (count, mut rest) = rest.split_first()?;
     for _ in 0..*count {
         let (echo, after) = postcard::take_from_bytes(rest).ok()?;

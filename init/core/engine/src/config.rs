@@ -56,7 +56,7 @@ pub struct Config {
     pub orders: Vec<Order, { limits::ORDERS }>,
     /// When a node that dies again and again runs nothing any more.
     pub quarantine: Option<Quarantine>,
-    /// This node has a state partition, which keeps operators' orders through a loss of power.
+    /// This node has a state partition, which keeps operators' commands through a loss of power.
     pub keeps_state: bool,
 }
 
@@ -109,9 +109,9 @@ pub enum Tie {
     Nobody,
     /// The part with the first node of the file.
     First,
-    /// The part that an arbiter outside the cluster speaks for.
+    /// The part that an arbiter outside the cluster votes for.
     Arbiter {
-        /// The arbiter speaks for one part at a time (a witness). Otherwise it answers every part
+        /// The arbiter votes for one part at a time (a witness). Otherwise it answers every part
         /// that reaches it (a ping group): that proves isolation, not exclusivity.
         exclusive: bool,
     },
@@ -167,8 +167,8 @@ pub enum Exclusivity {
     Shared,
     /// On one: it is the promoted role of that resource's instance.
     Promoted(ResourceId),
-    /// On one of two nodes that each have a copy of its data. A copy accepts no write alone without
-    /// the engine's permission, so it does no harm after the lease has ended.
+    /// On one of two nodes that each have a replica of its data. A replica accepts no write alone
+    /// without the engine's permission, so it does no harm after the lease has ended.
     Mirrored,
     /// On one. Its start takes its data away from all other nodes, so an earlier holder does no
     /// harm to it.
@@ -234,7 +234,7 @@ pub struct Group {
     pub migration_threshold: u8,
     /// Time without a new failure after which the count is reset.
     pub failure_timeout: Now,
-    /// Which nodes are too ill for it.
+    /// Which nodes are too unhealthy for it.
     pub health: HealthRule,
     /// A failed start bans it from the node at once. Otherwise it counts as one failure.
     pub start_failure_is_fatal: bool,
@@ -247,7 +247,7 @@ pub struct Group {
     pub optional_clone: Option<GroupId>,
 }
 
-/// Which nodes are too ill for a group, like Pacemaker's `node-health-strategy`.
+/// Which nodes are too unhealthy for a group, like Pacemaker's `node-health-strategy`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum HealthRule {
     /// None.
@@ -467,7 +467,7 @@ impl Config {
             (times.iter().all(|time| *time <= limits::LONGEST), Fault::Longest),
             (!timing.keepalive.is_zero() && !timing.lease.is_zero(), Fault::Interval),
             (timing.deadtime > timing.keepalive.saturating_mul(2), Fault::Deadtime),
-            (beats <= limits::BEATS_PER_DEADTIME as u128, Fault::Beats),
+            (beats <= limits::HEARTBEATS_PER_DEADTIME as u128, Fault::Heartbeats),
             (
                 timing.warntime > timing.keepalive && timing.warntime < timing.deadtime,
                 Fault::Warntime,
@@ -573,7 +573,7 @@ pub enum Fault {
     Interval,
     Longest,
     Deadtime,
-    Beats,
+    Heartbeats,
     Warntime,
     Initdead,
     Guard,
@@ -600,13 +600,13 @@ impl fmt::Display for Fault {
             Fault::KeyOrPath => "there is no key, or no path",
             Fault::Interval => "an interval is zero",
             Fault::Longest => "a time is longer than a century",
-            Fault::Deadtime => "deadtime spans less than two beats",
-            Fault::Beats => "deadtime spans more beats than are remembered",
-            Fault::Warntime => "warntime does not lie between a beat and deadtime",
+            Fault::Deadtime => "deadtime spans less than two heartbeats",
+            Fault::Heartbeats => "deadtime spans more heartbeats than are remembered",
+            Fault::Warntime => "warntime does not lie between `keepalive` and deadtime",
             Fault::Initdead => "a fresh node waits for less than deadtime",
             Fault::Guard => "a guarded group is let go before its addresses",
             Fault::Wait => "a silent holder may act after it is called dead",
-            Fault::PathRate => "a path beats faster than the tick",
+            Fault::PathRate => "the heartbeats of a path are faster than the tick",
             Fault::PathBudget => "a path does not carry a heartbeat",
             Fault::PathEnds => "a path ends at a node that there is not",
             Fault::Capacity => "a node has no capacity, or too many have",

@@ -1,25 +1,26 @@
 //! The engine: one node's decisions, its inputs and its outputs.
 //!
-//! Owns the fixed order of the stages: detect, agree, lease, place, run, persist, beat. Each input
-//! changes facts, then all stages run. A stage is one or two files of this directory, and looks
-//! only at facts, so the order in which facts arrived does not matter. Each fact has one owner,
-//! which keeps its invariants. Effects are queued here and performed by the caller.
+//! Owns the fixed order of the stages: detect, agree, lease, place, run, persist, heartbeat. Each
+//! input changes facts, then all stages run. A stage is one or two files of this directory, and
+//! looks only at facts, so the order in which facts arrived does not matter. Each fact has one
+//! owner, which keeps its invariants. Effects are queued here and performed by the caller.
 
 mod agree;
 mod arbiter;
 mod bans;
-mod beat;
 mod block;
 mod command;
 mod desired_state;
 mod detect;
 mod eligibility;
 mod fence;
+mod file_change;
 mod frame;
 mod gate;
 mod grants;
 mod handover;
 mod health;
+mod heartbeat;
 mod lateness;
 mod lease;
 mod move_blocker;
@@ -39,12 +40,11 @@ mod servers;
 mod sides;
 mod status;
 mod succession;
-mod update;
 mod views;
 mod watchdog;
 
+use crate::engine::heartbeat::Heartbeats;
 use arbiter::Witness;
-use beat::Beats;
 use detect::{Carrier, Detection};
 use gate::Gates;
 use grants::Grants;
@@ -66,6 +66,7 @@ use crate::surface::{Effect, Event, MemberState};
 use crate::types::{BootId, NodeId, NodeSet, Now, PathId};
 use crate::unhashed::Unhashed;
 
+use crate::engine::file_change::FileChange;
 pub use handover::Obstacle;
 use lease::Lease;
 pub use move_blocker::MoveBlocker;
@@ -73,7 +74,6 @@ use outbox::{Outbox, Queued};
 use persist::StatePartition;
 use place::Plan;
 pub(crate) use servers::Servers;
-use update::Update;
 use views::Views;
 use watchdog::Watchdog;
 
@@ -103,7 +103,7 @@ pub struct Engine {
     schedule: Schedule,
     outbox: Outbox,
     rejects: Unhashed<Rejects>,
-    beats: Beats,
+    heartbeats: Heartbeats,
     /// Who is heard, late or dead.
     detection: Detection,
     /// Who decides together.
@@ -124,7 +124,7 @@ pub struct Engine {
     replicas: replica::Replicas,
     /// The records that this node keeps as the arbiter of volumes.
     records: Records,
-    update: Update,
+    file_change: FileChange,
     partition: StatePartition,
     /// This node hands its groups over before it leaves.
     handing_over: bool,
@@ -147,7 +147,7 @@ impl Engine {
             schedule: Schedule::new(now),
             outbox: Outbox::default(),
             rejects: Unhashed::default(),
-            beats: Beats::new(now),
+            heartbeats: Heartbeats::new(now),
             detection: Detection::new(),
             size: resize::Size::new(&config),
             views: Views::new(seed ^ boot.0, now),
@@ -163,7 +163,7 @@ impl Engine {
             resources: config.resources.iter().map(|_| Member::Idle).collect(),
             replicas: replica::of_image(&config, now),
             records: Records::new(boot.0, None),
-            update: Update::default(),
+            file_change: FileChange::default(),
             partition: StatePartition::new(config.keeps_state),
             handing_over: false,
             loading: false,
@@ -182,9 +182,9 @@ impl Engine {
         {
             self.detection.carriers[path.index()] = Carrier { up, since: now };
             self.outbox.log(Event::Carrier { path, up });
-            self.beats.urge();
-            let lonely = self.role() == MemberState::Observer && self.decides_alone();
-            if up && lonely && self.config.paths[path.index()].public {
+            self.heartbeats.urge();
+            let boot_wait = self.role() == MemberState::Observer && self.decides_alone();
+            if up && boot_wait && self.config.paths[path.index()].public {
                 // The switch may block the port again, so the silence until now proves nothing.
                 self.views.restart_wait();
             }
@@ -205,7 +205,7 @@ impl Engine {
         self.schedule.progress.begin();
         self.judge(now);
         let ticked = self.tick(now);
-        self.schedule.mark(Stage::Beat);
+        self.schedule.mark(Stage::Heartbeat);
         self.urgent(now);
         self.plan_wake_up(now);
         if self.schedule.progress.spend() && !self.outbox.resetting {
@@ -226,7 +226,7 @@ impl Engine {
         self.enter(now);
         self.detection.flood.handle_answer(now);
         if sent <= now && self.lease.ping.is_none_or(|newest| sent > newest) {
-            let patience = self.ping_patience();
+            let patience = self.max_ping_gap();
             self.lease.answered(sent, patience);
         }
         self.decide(now);
@@ -330,13 +330,13 @@ impl Engine {
         let last_feeding = self.last_feeding().unwrap_or(Now::MAX);
         let feeding = last_feeding.saturating_sub(self.punctuality());
         let feeding = if feeding > now { feeding } else { Now::MAX };
-        self.schedule.deadline = next.min(self.beats.tick()).min(feeding).max(now);
+        self.schedule.deadline = next.min(self.heartbeats.tick()).min(feeding).max(now);
     }
 
     /// Requests an extra heartbeat and another round of the stages, because something changed.
     fn changed(&mut self) {
         self.schedule.look_again();
-        self.beats.urge();
+        self.heartbeats.urge();
     }
 
     /// The other nodes of the file.

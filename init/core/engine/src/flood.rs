@@ -1,6 +1,6 @@
 //! Whether a flood of packets explains why pings get no answer.
 //!
-//! A flood would follow the group to another node, so it is no reason to move the group. A lost
+//! A flood would follow the group to another node, so it is not a reason to move the group. A lost
 //! gateway is a reason, even on a busy port.
 
 use crate::limits::FLOODED_SILENCE;

@@ -7,8 +7,8 @@
 //! |---|---|
 //! | [`types`], [`config`], [`surface`], [`limits`] | ids, configuration, inputs, outputs, bounds |
 //! | [`timing`] | the lease arithmetic |
-//! | [`codec`], [`table`] | layouts: of the heartbeat, of operators' orders on disk |
-//! | [`operator`], [`claims`], [`placement`] | operators' orders, tenures, where groups run |
+//! | [`codec`], [`table`] | layouts: of the heartbeat, of operators' commands on disk |
+//! | [`operator`], [`claims`], [`placement`] | operators' commands, tenures, where groups run |
 //! | `peer`, `twin`, `sends` | identity and freshness |
 //! | [`witness`] | the witness protocol: messages, the witness's decision, the node's side |
 //! | [`record`] | the arbiter's record of a mirrored volume |
@@ -32,10 +32,10 @@ mod peer;
 pub mod placement;
 mod progress;
 pub mod record;
-pub mod reload;
 mod rng;
 mod schedule;
 mod sends;
+pub mod staging;
 pub mod surface;
 pub mod table;
 #[cfg(test)]

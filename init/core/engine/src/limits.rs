@@ -11,7 +11,7 @@ pub const PATHS: usize = 8;
 pub const GROUPS: usize = 64;
 /// Colocations of a cluster: four for each group.
 pub const COLOCATIONS: usize = 256;
-/// Orders of a cluster: four for each group.
+/// Commands of a cluster: four for each group.
 pub const ORDERS: usize = 256;
 /// Groups that placement can handle; one bit each.
 pub const PLACED: usize = 64;
@@ -34,7 +34,7 @@ pub const HEARTBEAT: usize = 2944;
 /// Bytes of a node, group, path or resource name.
 pub const NAME: usize = 32;
 /// Heartbeats that one deadtime may span.
-pub const BEATS_PER_DEADTIME: usize = 64;
+pub const HEARTBEATS_PER_DEADTIME: usize = 64;
 
 /// How long after the loss of its carrier a node counts as lost to its clients. The other nodes may
 /// have lost theirs by the same switch, and have reported it by then.
@@ -46,9 +46,9 @@ pub const SWITCH_SETTLES: Now = Now::from_secs(5);
 
 /// Heartbeats in the ring of send times. Extra heartbeats come at most four times as often as
 /// ordinary ones, and the ring must always span a deadtime.
-pub const SENT: usize = BEATS_PER_DEADTIME * 8;
+pub const SENT: usize = HEARTBEATS_PER_DEADTIME * 8;
 /// Extra heartbeats (after a change of state) per keepalive, at most.
-pub const EXTRA_BEATS: u32 = 4;
+pub const EXTRA_HEARTBEATS: u32 = 4;
 /// Unconfirmed incarnations of one node that are echoed at a time. Enough for a restarted node amid
 /// replays of its earlier incarnations.
 pub const CANDIDATES: usize = 4;
@@ -86,11 +86,11 @@ pub const MARGIN_WINDOW: Now = Now::from_secs(300);
 /// How long the witness must be slow before that is reported.
 pub const WITNESS_SLOW: Now = Now::from_secs(5);
 /// How long readings must be bad before they are reported. A burst does not count.
-pub const ILL_AFTER: Now = Now::from_secs(10);
+pub const UNHEALTHY_AFTER: Now = Now::from_secs(10);
 /// How long readings must be good before the node is trusted again. So a node whose readings flap
 /// moves a group at most once in this time.
-pub const WELL_AFTER: Now = Now::from_secs(120);
-/// How long a reading is valid. A node whose readings stop must not stay ill for ever.
+pub const HEALTHY_AFTER: Now = Now::from_secs(120);
+/// How long a reading is valid. A node whose readings stop must not stay unhealthy for ever.
 pub const READING: Now = Now::from_secs(30);
 /// Longest back-off, in deadtimes, of a node that does not answer proposals.
 pub const BACKOFF: u32 = 16;
@@ -114,16 +114,16 @@ pub const STATE: usize = 7700;
 /// storage controller takes ten seconds.
 pub const STATE_UNREAD: Now = Now::from_secs(20);
 /// How long a write may stay unconfirmed before it is an alert. A disk that spins up, or a
-/// controller that resets, takes a few seconds, and every order waits for it.
+/// controller that resets, takes a few seconds, and every command waits for it.
 pub const STATE_OVERDUE: Now = Now::from_secs(5);
 /// Time that a booting node gets to load the applied cluster file, before its image's is an alert.
 pub const LOAD_FILE: Now = Now::from_secs(60);
 /// Time between a refused write and the next attempt.
 pub const STATE_RETRY: Now = Now::from_secs(10);
 /// A disk without a write for this long is written again, because it may have failed since. So the
-/// failure is reported within the hour, and not only with the next order.
+/// failure is reported within the hour, and not only with the next command.
 pub const STATE_PROOF: Now = Now::from_secs(3600);
-/// Deadtimes for which an order for another cluster file waits for votes, beyond the time of the
+/// Deadtimes for which a command for another cluster file waits for votes, beyond the time of the
 /// stops, before it is withdrawn. For this long, two different files are a change under way and are
 /// not logged.
 pub const SWITCH: u32 = 10;
@@ -144,7 +144,7 @@ pub const FENCE_GRACE: Now = Now::from_secs(1);
 pub const POWER_AGAIN: Now = Now::from_secs(5);
 /// Time between two attempts to switch a node off.
 pub const FENCE_AGAIN: Now = Now::from_secs(30);
-/// Time after which a copy that still asks gets its answer again.
+/// Time after which a replica that still asks gets its answer again.
 pub const ANSWER_AGAIN: Now = Now::from_secs(1);
 /// Time in which the replication notices that its connection is lost, or that it is back.
 pub const FREEZE_NOTICED: Now = Now::from_millis(2500);
@@ -159,18 +159,18 @@ pub const LONGEST: Now = Now::from_secs(100 * 365 * 24 * 3600);
 pub const WITNESS: usize = 160;
 /// Incarnations of nodes that a witness remembers in one cluster: each node's present one, and as
 /// many again that ended, or were refused as a second machine, within one W.
-pub const WITNESS_LIVES: usize = 2 * NODES;
+pub const WITNESS_INCARNATIONS: usize = 2 * NODES;
 /// Time between two log lines about rejected frames of one reason.
 pub const REJECT_LOG: Now = Now::from_secs(10);
 
 const _: () = assert!(
-    SENT >= BEATS_PER_DEADTIME * EXTRA_BEATS as usize + BEATS_PER_DEADTIME,
+    SENT >= HEARTBEATS_PER_DEADTIME * EXTRA_HEARTBEATS as usize + HEARTBEATS_PER_DEADTIME,
     "deadtime fits the ring"
 );
 const _: () = assert!(EFFECTS > ACTIONS, "log lines have room too");
 const _: () = assert!(
-    ILL_AFTER.as_secs() < READING.as_secs() && READING.as_secs() < WELL_AFTER.as_secs(),
-    "one reading makes nobody ill for long"
+    UNHEALTHY_AFTER.as_secs() < READING.as_secs() && READING.as_secs() < HEALTHY_AFTER.as_secs(),
+    "one reading makes no node unhealthy for long"
 );
 const _: () = assert!(PATHS <= 8, "path bitmaps are a u8");
 const _: () = assert!(NODES <= 32, "NodeSet is a u32");
@@ -179,7 +179,7 @@ const _: () = assert!(MEMBERS <= RESOURCES, "a group's members are resources");
 
 /// The time in which one node's news of a real server reaches another one: a poll of HAProxy, and a
 /// heartbeat.
-pub const SERVERS_NEWS: Now = Now::from_millis(1500);
+pub const SERVER_STATE_DELAY: Now = Now::from_millis(1500);
 /// How long a node that gave way must reach its servers before it takes clients again. The time
 /// doubles with each repetition.
 pub const GIVE_WAY_FIRST: Now = Now::from_secs(15);

@@ -12,7 +12,7 @@ use crate::types::{NodeId, NodeSet};
 
 /// The report of a node that takes part. An observer has no view.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Voice {
+pub(crate) struct Participant {
     pub(crate) node: NodeId,
     pub(crate) view: Option<View>,
     /// It holds a lease. A view that is newer without a lease belongs to a node that rebooted or
@@ -24,8 +24,8 @@ pub(crate) struct Voice {
 
 /// The coordinator among the nodes that take part. A node with a lease comes first, then the
 /// members of the newest view, then observers that need not wait. The lowest id wins a tie.
-pub(crate) fn coordinator(voices: impl Iterator<Item = Voice>) -> Option<NodeId> {
-    let rank = |voice: &Voice| {
+pub(crate) fn coordinator(voices: impl Iterator<Item = Participant>) -> Option<NodeId> {
+    let rank = |voice: &Participant| {
         (
             voice.leased,
             voice.view.map_or(0, |view| view.epoch),
@@ -46,7 +46,7 @@ pub(crate) fn outranks(a: &View, b: &View) -> bool {
 pub(crate) enum Authority {
     /// It may.
     Own,
-    /// Exactly half of the votes: it may if an arbiter speaks for it.
+    /// Exactly half of the votes: it may if an arbiter votes for it.
     Asks,
     /// It may not.
     None,
@@ -94,7 +94,7 @@ impl Electorate<'_> {
 
 impl Config {
     /// Whether `members` may decide for the cluster without hearing the other nodes. With exactly
-    /// half of the votes and an arbiter, this assumes that the arbiter speaks for them.
+    /// half of the votes and an arbiter, this assumes that the arbiter votes for them.
     pub fn decides(&self, members: NodeSet, written_off: NodeSet) -> bool {
         let cluster = Electorate { rule: self.split_brain, votes: &self.votes, written_off };
         cluster.authority(members) != Authority::None
@@ -135,7 +135,7 @@ mod tests {
     use super::*;
     use proptest::prelude::*;
 
-    fn voice(node: u8, epoch: u64) -> Voice {
+    fn voice(node: u8, epoch: u64) -> Participant {
         let node = NodeId(node);
         let view = View {
             epoch,
@@ -144,7 +144,7 @@ mod tests {
             written_off: NodeSet::EMPTY,
             file: 1,
         };
-        Voice { node, view: (epoch > 0).then_some(view), leased: false, alone: false }
+        Participant { node, view: (epoch > 0).then_some(view), leased: false, alone: false }
     }
 
     #[track_caller]
@@ -170,9 +170,9 @@ mod tests {
     #[test]
     fn a_lease_leads_before_a_newer_view_and_who_need_not_wait_before_who_must() {
         let stale = voice(0, 9);
-        let holder = Voice { leased: true, ..voice(1, 1) };
+        let holder = Participant { leased: true, ..voice(1, 1) };
         assert_eq!(coordinator([stale, holder].into_iter()), Some(NodeId(1)));
-        let ready = Voice { alone: true, ..voice(1, 0) };
+        let ready = Participant { alone: true, ..voice(1, 0) };
         assert_eq!(coordinator([voice(0, 0), ready].into_iter()), Some(NodeId(1)));
     }
 

@@ -1,7 +1,7 @@
-//! Operators' orders: one register for each setting, and the newest stamp wins.
+//! Operators' commands: one register for each setting, and the newest stamp wins.
 //!
 //! Owns the table and its merge. Registers travel in every heartbeat (as many as fit, in turn), so
-//! that every node learns them, also after a split. Other modules check whether an order makes
+//! that every node learns them, also after a split. Other modules check whether a command makes
 //! sense.
 
 use heapless::Vec;
@@ -13,13 +13,13 @@ use crate::limits;
 use crate::types::{GroupId, NodeId};
 
 /// Orders registers by age: first by the epoch in which they were written, then by the number of
-/// orders that the node had seen, then by node.
+/// commands that the node had seen, then by node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct Stamp {
     /// The newest epoch known to the node that wrote it. A move increments the epoch first, so a
-    /// tenure older than the stamp has not fulfilled the order yet.
+    /// tenure older than the stamp has not fulfilled the command yet.
     pub epoch: u64,
-    /// Grows with every order seen.
+    /// Grows with every command seen.
     pub counter: u32,
     /// The node that wrote it.
     pub node: NodeId,
@@ -41,10 +41,10 @@ pub enum Key {
     /// An unmanaged group: value 1 or 0.
     Unmanaged(u32),
     /// Quarantine of a node that failed too often: value 1 or 0. It runs nothing until an operator
-    /// puts it online. The coordinator sets this register; it spreads like an order.
+    /// puts it online. The coordinator sets this register; it spreads like a command.
     Quarantine(NodeId),
-    /// The cluster file to run: the value is its [`mark`], or 0 if the order was withdrawn. The
-    /// mark is not part of the key, so that there is one order at a time.
+    /// The cluster file to run: the value is its [`mark`], or 0 if the command was withdrawn. The
+    /// mark is not part of the key, so that there is one command at a time.
     File,
     /// One of [`limits::MARKS`] places for a mark: the value is its tag, or 0. The engine only
     /// spreads and stores marks. No release before marks accepts a file in which they are used.
@@ -55,7 +55,7 @@ pub enum Key {
 /// afterwards.
 pub const ONCE: u32 = 0x80;
 
-/// One order.
+/// One command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
 pub struct Register {
     /// Its subject.
@@ -91,7 +91,7 @@ pub struct Preference {
     pub node: NodeId,
     /// The node stays preferred after the group has moved there.
     pub lasting: bool,
-    /// The epoch of the order. An older tenure has not fulfilled it.
+    /// The epoch of the command. An older tenure has not fulfilled it.
     pub epoch: u64,
 }
 
@@ -138,7 +138,7 @@ impl Registers {
         self.put(Entry { register, foreign: false, here: true });
     }
 
-    /// Merges an order of another node. True if it is new. Orders about nodes or groups that this
+    /// Merges an order of another node. True if it is new. Commands about nodes or groups that this
     /// file lacks are ignored.
     pub fn merge(&mut self, register: Register, foreign: bool) -> bool {
         self.put(Entry { register, foreign, here: false })
@@ -203,7 +203,7 @@ impl Registers {
     }
 
     /// The [`mark`] of the ordered cluster file, and the stamp of that order. The mark is 0 if the
-    /// order was withdrawn.
+    /// command was withdrawn.
     pub fn file(&self) -> Option<(u32, Stamp)> {
         let register = self.find(Key::File)?.register;
         Some((register.value, register.stamp))
@@ -223,7 +223,7 @@ impl Registers {
         keys.find(|key| self.find(*key).is_none_or(|entry| entry.register.value == 0))
     }
 
-    /// Keeps the orders under another file. Orders about groups that it lacks are dropped.
+    /// Keeps the commands under another file. Commands about groups that it lacks are dropped.
     pub fn adopt(&mut self, config: &Config) {
         let Registers { groups, nodes, count, .. } = Registers::new(config);
         self.groups = groups;
@@ -263,7 +263,7 @@ impl Registers {
                 .is_some_and(|own| own.here && own.register.value != register.value)
     }
 
-    /// Orders written here in this incarnation that no newer one replaced.
+    /// Commands written here in this incarnation that no newer one replaced.
     pub(crate) fn made_here(&self) -> Vec<Register, { limits::REGISTERS }> {
         let here = self.table.iter().filter(|entry| entry.here);
         here.map(|entry| entry.register).collect()
@@ -375,11 +375,11 @@ mod tests {
 
     proptest! {
         #[test]
-        fn all_nodes_come_to_agree(wishes in prop::collection::vec((0u8..2, 0u32..2, 0u64..4, 0u32..4, 0u8..2), 0..12)) {
+        fn all_nodes_come_to_agree(settings in prop::collection::vec((0u8..2, 0u32..2, 0u64..4, 0u32..4, 0u8..2), 0..12)) {
             let mut there = Registers::new(&testing::config(0));
             let mut back = there.clone();
-            let all: std::vec::Vec<_> = wishes.into_iter().map(|(n, v, e, c, a)| register(n, v, e, c, a)).collect();
-            // One author never gives the same stamp to two orders.
+            let all: std::vec::Vec<_> = settings.into_iter().map(|(n, v, e, c, a)| register(n, v, e, c, a)).collect();
+            // One author never gives the same stamp to two commands.
             let mut seen = std::collections::HashSet::new();
             let all: std::vec::Vec<_> = all.into_iter().filter(|r| seen.insert((r.stamp.epoch, r.stamp.counter, r.stamp.node))).collect();
             all.iter().for_each(|r| { there.merge(*r, false); });

@@ -1,13 +1,12 @@
-//! Finds out from other machines' clocks that this one's stood still, as in a virtual machine that
+//! Finds out from other machines' clocks that this one's stalled, as in a virtual machine that
 //! its hypervisor paused.
 //!
 //! Another machine reads its clock after it heard this one, and before its answer arrives here. So
 //! between two answers its clock advances at most by the time from the first question to the second
 //! answer. If it advanced further, that time was not all counted here.
 
-use crate::limits;
-use crate::timing;
 use crate::types::{NodeId, Now};
+use crate::{limits, timing};
 
 /// Clocks are reported in whole milliseconds at worst.
 const ROUNDING: Now = Now::from_millis(1);

@@ -15,7 +15,7 @@ use core::hash::{Hash, Hasher};
 use heapless::{Deque, Vec};
 
 use crate::claims::Claim;
-use crate::codec::{Acceptance, Assigned, Beat, Hears, Standing};
+use crate::codec::{Acceptance, Assigned, Echo, Heartbeat, Standing};
 use crate::limits;
 use crate::surface::{Health, Phase, View};
 use crate::table::Disk;
@@ -51,7 +51,7 @@ pub(crate) struct Reported {
     /// By this node's group ids. `None` for a group that the peer's file lacks.
     pub(crate) groups: Vec<Option<Word>, { limits::GROUPS }>,
     /// It holds a group that this node's file lacks.
-    pub(crate) strange: bool,
+    pub(crate) holds_unknown_group: bool,
     /// Its judgement of this node's incarnation.
     pub(crate) acceptance: Acceptance,
     /// Paths on which it hears this node, one bit each.
@@ -74,14 +74,14 @@ impl Reported {
     /// From a fresh heartbeat. `acceptance` and `paths` come from its echo of this node. `count` is
     /// the number of groups in this node's file.
     pub(crate) fn new(
-        beat: &Beat,
+        beat: &Heartbeat,
         me: NodeId,
         boot: BootId,
         count: usize,
         group_of: impl Fn(u32) -> Option<GroupId>,
     ) -> Reported {
         let mut groups: Vec<_, _> = core::iter::repeat_n(None, count).collect();
-        let mut strange = false;
+        let mut holds_unknown_group = false;
         // Such a sender reports bans only for older releases.
         let hands_over = beat.core.outstanding.contains(beat.core.sender);
         for line in &beat.core.groups {
@@ -95,7 +95,7 @@ impl Reported {
                         assigned: line.assigned,
                     });
                 }
-                None => strange |= line.claim.may_act(),
+                None => holds_unknown_group |= line.claim.may_act(),
             }
         }
         let echo = beat.echo(me, boot);
@@ -119,7 +119,7 @@ impl Reported {
             plan: beat.core.plan,
             disk: beat.core.disk,
             groups,
-            strange,
+            holds_unknown_group,
             acceptance: echo.map_or(Acceptance::Candidate, |echo| echo.acceptance),
             paths: echo.map_or(0, |echo| echo.paths),
             kept: beat
@@ -138,7 +138,7 @@ impl Reported {
     /// Whether a resource of any group may still act there.
     pub(crate) fn holds_any(&self) -> bool {
         let mut known = self.groups.iter().flatten();
-        self.strange || known.any(|word| word.claim.may_act())
+        self.holds_unknown_group || known.any(|word| word.claim.may_act())
     }
 
     /// Renumbers the groups after a change of this node's cluster file. `from` gives the old id of
@@ -148,12 +148,12 @@ impl Reported {
         self.groups = from.iter().map(|group| group.and_then(|group| old[group.index()])).collect();
         let kept = |n: usize| from.iter().flatten().any(|group| group.index() == n);
         let holds = |word: &Option<Word>| word.is_some_and(|word| word.claim.may_act());
-        self.strange |= old.iter().enumerate().any(|(n, word)| holds(word) && !kept(n));
+        self.holds_unknown_group |= old.iter().enumerate().any(|(n, word)| holds(word) && !kept(n));
     }
 }
 
 /// Whether `echo` confirms an incarnation of `me` other than `boot`.
-fn kept(echo: &Hears, me: NodeId, boot: BootId) -> bool {
+fn kept(echo: &Echo, me: NodeId, boot: BootId) -> bool {
     echo.node == me && echo.boot != boot.0 && echo.acceptance == Acceptance::Confirmed
 }
 
@@ -221,7 +221,7 @@ pub(crate) struct Candidates {
 
 /// Result of a candidate's frame.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Audition {
+pub(crate) enum CandidateFrame {
     /// Not newer, but close behind a newer heartbeat on this path.
     Late,
     /// Older than a heartbeat already heard on this path.
@@ -232,7 +232,13 @@ pub(crate) enum Audition {
 
 impl Candidates {
     /// Records a frame of an unconfirmed incarnation.
-    pub(crate) fn hear(&mut self, now: Now, path: PathId, boot: BootId, seq: u64) -> Audition {
+    pub(crate) fn hear(
+        &mut self,
+        now: Now,
+        path: PathId,
+        boot: BootId,
+        seq: u64,
+    ) -> CandidateFrame {
         let known = self.slots.iter().position(|slot| slot.boot == boot);
         let index = known.unwrap_or_else(|| {
             let fresh = Candidate {
@@ -257,16 +263,16 @@ impl Candidates {
         });
         let slot = &mut self.slots[index];
         if slot.is_late(now, path, seq) {
-            return Audition::Late;
+            return CandidateFrame::Late;
         }
         if seq <= slot.newest[path.index()] {
-            return Audition::Replayed;
+            return CandidateFrame::Replayed;
         }
         slot.newest[path.index()] = seq;
         slot.heard_at[path.index()] = Some(now);
         slot.heard = slot.heard.max(seq);
         slot.last = now;
-        Audition::Heard { since: slot.since }
+        CandidateFrame::Heard { since: slot.since }
     }
 
     /// The candidate to echo in this turn. Candidates not heard for `forget` are skipped: an echo
@@ -327,7 +333,7 @@ impl Hash for Peer {
 /// How a frame relates to the known incarnations. `News`, `First`, `Restarted` and `Replaced` are
 /// accepted, the others are not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Standpoint {
+pub(crate) enum FrameKind {
     /// The newest heartbeat of the confirmed incarnation.
     News,
     /// Fresh, but already received on a faster path.
@@ -381,81 +387,81 @@ impl Peer {
     /// Judges a frame and records that it was heard. On `News`, `First`, `Restarted` and `Replaced`
     /// the caller takes the content over with [`Peer::believe`]; otherwise it must ignore the
     /// content.
-    pub(crate) fn hear(&mut self, arrival: &Arrival) -> Standpoint {
+    pub(crate) fn hear(&mut self, arrival: &Arrival) -> FrameKind {
         let Arrival { now, path, boot, seq, .. } = *arrival;
         if self.superseded.iter().any(|old| *old == boot) {
-            return Standpoint::Replayed { deep: true };
+            return FrameKind::Replayed { deep: true };
         }
         match &mut self.incarnation {
             Some(incarnation) if incarnation.boot == boot => {
                 let newest = &mut incarnation.newest[path.index()];
                 if is_late(now, seq, *newest, incarnation.heard_at[path.index()]) {
-                    return Standpoint::Late;
+                    return FrameKind::Late;
                 }
                 if seq <= *newest {
-                    return Standpoint::Replayed {
-                        deep: *newest - seq > limits::BEATS_PER_DEADTIME as u64,
+                    return FrameKind::Replayed {
+                        deep: *newest - seq > limits::HEARTBEATS_PER_DEADTIME as u64,
                     };
                 }
                 *newest = seq;
                 incarnation.heard_at[path.index()] = Some(now);
                 incarnation.heard = incarnation.heard.max(seq);
                 if arrival.echoes.is_none() {
-                    Standpoint::Stale { doubtful: false }
+                    FrameKind::Stale { doubtful: false }
                 } else if seq <= incarnation.believed {
-                    Standpoint::Echo
+                    FrameKind::Echo
                 } else {
-                    Standpoint::News
+                    FrameKind::News
                 }
             }
-            _ => self.audition(arrival),
+            _ => self.judge_candidate(arrival),
         }
     }
 
-    fn audition(&mut self, arrival: &Arrival) -> Standpoint {
+    fn judge_candidate(&mut self, arrival: &Arrival) -> FrameKind {
         let since = match self.candidates.hear(arrival.now, arrival.path, arrival.boot, arrival.seq)
         {
-            Audition::Late => return Standpoint::Late,
-            Audition::Replayed => return Standpoint::Replayed { deep: false },
-            Audition::Heard { since } => since,
+            CandidateFrame::Late => return FrameKind::Late,
+            CandidateFrame::Replayed => return FrameKind::Replayed { deep: false },
+            CandidateFrame::Heard { since } => since,
         };
         if arrival.echoes.is_none() {
-            return Standpoint::Stale { doubtful: arrival.now - since > arrival.patience };
+            return FrameKind::Stale { doubtful: arrival.now - since > arrival.patience };
         }
         if let Some(candidate) = self.candidates.get_mut(arrival.boot) {
             candidate.proven = Some(arrival.now);
         }
         let Some(old) = &self.incarnation else {
-            return Standpoint::First;
+            return FrameKind::First;
         };
         // The sender rounded its uptime down. Rounding up here is harmless, because a real restart
-        // also spends time in firmware. Silence while this node's own loop stood still does not
+        // also spends time in firmware. Silence while this node's own loop stalled does not
         // count.
         let kept = old.boot;
         let silent = old.silence(arrival.now);
         let uptime = arrival.uptime + Now::from_millis(1);
         if uptime <= silent {
-            return Standpoint::Restarted { old: kept, silent };
+            return FrameKind::Restarted { old: kept, silent };
         }
         let explained = uptime <= arrival.now - old.fresh_at;
         let is_possible = uptime <= arrival.now - old.alive_at;
         // Needed where the dead incarnation cannot be removed without its successor.
         let outlasted = arrival.now - since >= arrival.forget;
         if old.dead && (arrival.removed || is_possible || outlasted) {
-            return Standpoint::Replaced { old: kept, silent };
+            return FrameKind::Replaced { old: kept, silent };
         }
         // Only this node's own standstill speaks against a restart. An old incarnation that is
         // still alive is heard soon, now that this node listens again.
         if explained && old.fresh_at < since && arrival.now - since >= arrival.settle {
-            return Standpoint::Restarted { old: kept, silent };
+            return FrameKind::Restarted { old: kept, silent };
         }
         if is_possible {
-            return Standpoint::Stale { doubtful: false };
+            return FrameKind::Stale { doubtful: false };
         }
         if let Some(candidate) = self.candidates.get_mut(arrival.boot) {
             candidate.refused = true;
         }
-        Standpoint::Twin { kept }
+        FrameKind::Twin { kept }
     }
 
     /// Takes over the content of a fresh heartbeat, after [`Peer::hear`] allowed it. Returns the
@@ -544,7 +550,7 @@ impl Peer {
 
 fn is_late(now: Now, seq: u64, newest: u64, heard_at: Option<Now>) -> bool {
     let recent = newest.checked_sub(seq);
-    recent.is_some_and(|behind| behind < limits::EXTRA_BEATS.into())
+    recent.is_some_and(|behind| behind < limits::EXTRA_HEARTBEATS.into())
         && heard_at.is_some_and(|at| now - at < LATE)
 }
 

@@ -16,13 +16,13 @@
 //!    it has had clients for that long. For a group that runs nowhere yet, only the present state
 //!    matters.
 //! 4. Fewer groups leave their place; of as many, less important ones. A requested place is as good
-//!    as the present one: the node of an operator's open order, or a better node by `failback`.
+//!    as the present one: the node of an operator's open command, or a better node by `failback`.
 //!    This holds for the group itself, for a group that it must be with, and for the order of a
-//!    group that must be with it. No other group leaves its place for an order. If as many groups
-//!    leave in two arrangements, an order that stays open counts like a group that leaves. Orders
-//!    that cannot be fulfilled at once are fulfilled one after the other.
+//!    group that must be with it. No other group leaves its place for a command. If as many groups
+//!    leave in two arrangements, a command that stays open counts like a group that leaves.
+//!    Commands that cannot be fulfilled at once are fulfilled one after the other.
 //! 5. The sum of scores is higher: locations, promotion scores, stickiness at the present place,
-//!    colocations, and before all of them an operator's last order.
+//!    colocations, and before all of them an operator's last command.
 //!
 //! If arrangements are still equal, the most important group gets the best place for itself, then
 //! the next one, and so on. Of equal places, the node that comes first in the file wins.
@@ -82,7 +82,7 @@ pub struct Nodes {
     pub standby: NodeSet,
     /// The nodes of `standby` that are in quarantine.
     pub quarantined: NodeSet,
-    /// The nodes of `standby` whose standby came from another view by a merge, not by an order in
+    /// The nodes of `standby` whose standby came from another view by a merge, not by a command in
     /// this one.
     pub foreign: NodeSet,
     /// Nodes that clients reach.
@@ -90,7 +90,7 @@ pub struct Nodes {
     /// Nodes that clients have not reached for the settling time.
     pub lost: NodeSet,
     /// Nodes that clients have reached for the settling time. When the LAN comes back, one node
-    /// notices it first, and that is no reason to move.
+    /// notices it first, and that is not a reason to move.
     pub found: NodeSet,
     /// Nodes that clients lost within the damping window: no failback to them yet.
     pub unsteady: NodeSet,
@@ -108,8 +108,8 @@ pub struct State {
     pub known: NodeSet,
     /// Nodes where it must not run at present, because of failures or an address conflict.
     pub banned: NodeSet,
-    /// Nodes that are too ill for it.
-    pub unwell: NodeSet,
+    /// Nodes that are too unhealthy for it.
+    pub unhealthy: NodeSet,
     /// Nodes that reach fewer of its servers than others do.
     pub cut_off: NodeSet,
     /// The nodes that hold it, or run it if it is a clone.
@@ -145,7 +145,7 @@ pub struct Placed {
 }
 
 impl Placed {
-    /// The node of a group that is no clone.
+    /// The node of a group that is not a clone.
     pub fn node(self) -> Option<NodeId> {
         self.nodes.lowest()
     }
@@ -298,13 +298,13 @@ impl Scene<'_> {
         let may = |node: &NodeId| self.groups[group].may_run(*node);
         let state = &self.states[group];
         let barred = nodes.leaving.union(nodes.standby);
-        let barred = barred.union(state.banned).union(state.unwell);
+        let barred = barred.union(state.banned).union(state.unhealthy);
         let barred = barred.union(state.unfit);
         let known = state.known.both(nodes.members).minus(barred);
         known.iter().filter(may).collect()
     }
 
-    /// A node's score for a group: from the file, the promotion score, and operators' orders.
+    /// A node's score for a group: from the file, the promotion score, and operators' commands.
     fn worth(&self, group: usize, node: NodeId) -> i64 {
         let wish = self.states[group].prefer.map(|(node, _)| node);
         let file = self.groups[group].score(node).map_or(0, i64::from);

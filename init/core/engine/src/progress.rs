@@ -17,10 +17,10 @@ pub(crate) enum Stage {
     /// Groups and resources.
     Run = 4,
     /// Heartbeats.
-    Beat = 5,
+    Heartbeat = 5,
 }
 
-const STAGES: usize = Stage::Beat as usize + 1;
+const STAGES: usize = Stage::Heartbeat as usize + 1;
 
 /// Counts the ticks, and the last tick in which each stage ran.
 #[derive(Clone, Debug, Default)]
@@ -64,7 +64,7 @@ pub(crate) mod tests {
     use super::*;
 
     pub(crate) const ALL: [Stage; STAGES] =
-        [Stage::Detect, Stage::Agree, Stage::Lease, Stage::Place, Stage::Run, Stage::Beat];
+        [Stage::Detect, Stage::Agree, Stage::Lease, Stage::Place, Stage::Run, Stage::Heartbeat];
 
     #[test]
     fn a_full_tick_is_worth_one_feed() {

@@ -40,7 +40,7 @@ pub enum Effect {
     Fence(NodeId),
     /// Find out whether a node is off. Pass the result to [`crate::Engine::handle_power`].
     QueryPower(NodeId),
-    /// The copy here may mark the other one as outdated and accept writes alone.
+    /// The replica here may mark the other one as outdated and accept writes alone.
     GoAlone(ResourceId),
     /// Write this to the state partition, over the older of its two slots. Report the result to
     /// [`crate::Engine::handle_written`] with this serial number. At most one write is under way.
@@ -96,7 +96,7 @@ pub enum Report {
     StopFailed,
     /// It ran and failed. Its supervisor restarts it in place.
     Failed,
-    /// It was killed to end its role in time, which is no failure. Its supervisor restarts it in
+    /// It was killed to end its role in time, which is not a failure. Its supervisor restarts it in
     /// place.
     Deposed,
     /// An operator restarts it in place. It cannot be promoted until it has recovered.
@@ -109,13 +109,13 @@ pub enum Report {
     Cleared,
 }
 
-/// The state of this node's copy of a mirrored resource.
+/// The state of this node's replica of a mirrored resource.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub struct CopyStatus {
+pub struct ReplicaStatus {
     /// Whether it may be used.
-    pub state: CopyState,
-    /// Its writes are frozen, or it waits to become the primary: it asks whether the other copy may
-    /// be marked as outdated. [`Effect::GoAlone`] is the answer.
+    pub state: ReplicaState,
+    /// Its writes are frozen, or it waits to become the primary: it asks whether the other replica
+    /// may be marked as outdated. [`Effect::GoAlone`] is the answer.
     pub asks: bool,
     /// Its requests wait for a disk, here or on the other node.
     pub is_stalled: bool,
@@ -159,18 +159,18 @@ pub enum Keeping {
     OlderRelease,
 }
 
-/// Whether a copy may be used.
+/// Whether a replica may be used.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub enum CopyState {
+pub enum ReplicaState {
     /// Missing, failed, known to be outdated, or the target of a resync that has not ended.
     #[default]
     Unusable,
-    /// Complete, but the other copy may be newer.
+    /// Complete, but the other replica may be newer.
     Unsure,
-    /// Connected and in sync with the other copy. This disk does not say that the other is
+    /// Connected and in sync with the other replica. This disk does not say that the other is
     /// outdated.
     Synced,
-    /// This disk says that the other copy is outdated: this one may serve by itself.
+    /// This disk says that the other replica is outdated: this one may serve by itself.
     Alone,
 }
 
@@ -183,7 +183,7 @@ pub enum Bar {
     Address,
     /// It is guarded, and the node's watchdog does not keep the bound that others count on.
     Watchdog,
-    /// The other copy of its data may be newer. Lasts until the copies are in sync.
+    /// The other replica of its data may be newer. Lasts until the replicas are in sync.
     Copy,
     /// The node needs the witness's vote, and only the other members hear the witness.
     Witness,
@@ -201,7 +201,7 @@ pub enum Holdup {
     UnmetPeer,
 }
 
-/// An operator's order.
+/// An operator's command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Command {
     /// Move everything off a node, and run nothing there until `online`.
@@ -328,7 +328,7 @@ pub enum Event {
     Refused { yes: bool, other: BootId },
     /// A peer runs another cluster file, so voluntary moves are frozen; or the same file again.
     OtherFile { peer: NodeId, yes: bool, hash: u64 },
-    /// A new cluster file is staged here. It becomes active by an operator's order.
+    /// A new cluster file is staged here. It becomes active by an operator's command.
     Staged { hash: u64 },
     /// A group stops because the staged cluster file changes it.
     Parts { group: GroupId },
@@ -344,7 +344,7 @@ pub enum Event {
     Alone { evidence: Evidence },
     /// The nodes that this one hears have too few votes to decide.
     NoQuorum { heard: NodeSet, votes: u32, of: u32 },
-    /// A silent peer should be removed, but the arbiter does not speak for this node: no decision.
+    /// A silent peer should be removed, but the arbiter does not vote for this node: no decision.
     NoEvidence { peer: NodeId, ping: Option<Now> },
     /// A view was installed here.
     View { epoch: u64, members: NodeSet },
@@ -416,26 +416,26 @@ pub enum Event {
     /// A node died so often that it runs nothing until an operator puts it online, unless no other
     /// node is left.
     Quarantined { node: NodeId, exits: u8 },
-    /// The copy of the group's data here may be older than the other one, or can be used again.
-    CopyOld { group: GroupId, yes: bool },
-    /// The other copy is out of reach. Writes stand still until its node can no longer take over.
-    CopyWaits { group: GroupId, left: Now },
-    /// The copy here goes on alone. The other one is outdated from now on.
-    CopyAlone { group: GroupId },
+    /// The replica of the group's data here may be older than the other one, or can be used again.
+    ReplicaOld { group: GroupId, yes: bool },
+    /// The other replica is out of reach. Writes stall until its node can no longer take over.
+    ReplicaWaits { group: GroupId, left: Now },
+    /// The replica here goes on alone. The other one is outdated from now on.
+    ReplicaAlone { group: GroupId },
     /// A silent node is being switched off, because it may still hold something.
     Fencing { peer: NodeId },
     /// The result: whether it is off for certain.
     Fenced { peer: NodeId, off: bool },
     /// An operator's command was accepted here.
     Commanded { command: Command },
-    /// The state partition was read, with this many earlier orders.
-    Restored { wishes: u8, serial: u64 },
+    /// The state partition was read, with this many earlier commands.
+    Restored { settings: u8, serial: u64 },
     /// Operators had another cluster file in use before this boot, by the state partition. The
     /// image's file is active now.
     ImageFile,
     /// The state partition does not work.
-    Disk { trouble: DiskTrouble },
-    /// The state partition works again, and holds all orders.
+    Disk { trouble: DiskFailure },
+    /// The state partition works again, and holds all commands.
     DiskWorks,
     /// This node has left the view in order.
     Left,
@@ -448,7 +448,7 @@ pub enum Event {
     /// The witness restarted, and grants nothing during its hold-off.
     WitnessRestarted,
     /// The witness's answer to a request for a grant, if it is new.
-    WitnessSaid { word: Word, holder: Option<Holder> },
+    WitnessAnswered { word: Word, holder: Option<Holder> },
     /// Answers from the witness's address were rejected. Logged at most once per ten seconds.
     WitnessRejected { reject: Reject, total: u32 },
     /// This node resets itself.
@@ -459,7 +459,7 @@ pub enum Event {
 
 /// A failure of a state partition.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum DiskTrouble {
+pub enum DiskFailure {
     /// Not found, or not read, for this long since boot.
     Unread(Now),
     /// It holds data of another program, so it is not touched.
@@ -483,7 +483,7 @@ pub struct Evidence {
     /// Time since its last fresh heartbeat. `None` if it was never heard.
     pub silent: Option<Now>,
     /// The state of each path towards it.
-    pub paths: [Sight; limits::PATHS],
+    pub paths: [PathEvidence; limits::PATHS],
     /// Age of the newest answered ping request.
     pub ping: Option<Now>,
 }
@@ -531,7 +531,7 @@ impl Unserved {
 
 /// The state of a path towards a peer, as evidence.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Sight {
+pub enum PathEvidence {
     /// The path does not join the two nodes.
     Elsewhere,
     /// The path has no carrier at this end.
@@ -554,7 +554,7 @@ pub enum Health {
     Green,
     /// The node is under strain.
     Yellow,
-    /// The node is ill, and its groups are in danger.
+    /// The node is unhealthy, and its groups are in danger.
     Red,
 }
 
@@ -582,7 +582,7 @@ pub enum Cause {
     Failover,
     /// A more preferred node is back.
     Failback,
-    /// An operator's order.
+    /// An operator's command.
     Move,
     /// Clients no longer reach its holder, but they reach the target.
     Health,

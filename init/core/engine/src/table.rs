@@ -1,7 +1,7 @@
-//! The layout of the table of operators' orders on disk.
+//! The layout of the table of operators' commands on disk.
 //!
 //! Owns the layout, the MAC and every check. Any bytes decode to a valid [`Table`] or a typed
-//! error. The stamps of the orders decide which ones are still valid.
+//! error. The stamps of the commands decide which ones are still valid.
 //!
 //! ```text
 //! "kodostat" | layout 1 | cluster id 4, LE | length of the body 2, LE | body | MAC 16
@@ -39,11 +39,11 @@ pub type Block = Vec<u8, { limits::STATE }>;
 pub struct Table {
     /// Grows with every write on one node.
     pub serial: u64,
-    /// The orders, and the statements about volumes.
+    /// The commands, and the statements about volumes.
     pub registers: Vec<Register, { limits::STORED }>,
 }
 
-/// Why bytes from a disk are no table of this cluster.
+/// Why bytes from a disk are not a table of this cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Unreadable {
     /// All zeroes: nothing was ever written.
@@ -85,7 +85,7 @@ impl Codec {
     /// Checks and decodes bytes from a disk.
     ///
     /// # Errors
-    /// The reason why they are no table of this cluster.
+    /// The reason why they are not a table of this cluster.
     pub fn open_table(&self, bytes: &[u8]) -> Result<Table, Unreadable> {
         if bytes.iter().all(|byte| *byte == 0) {
             return Err(Unreadable::Blank);

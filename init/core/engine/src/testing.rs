@@ -35,7 +35,7 @@ pub(crate) fn reported() -> Reported {
         plan: 0,
         disk: Disk::None,
         groups: [None; limits::GROUPS].into(),
-        strange: false,
+        holds_unknown_group: false,
         acceptance: Acceptance::Candidate,
         paths: 0,
         kept: None,

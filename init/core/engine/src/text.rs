@@ -10,8 +10,8 @@ use crate::config::{Config, SplitBrain};
 use crate::operator::Key;
 use crate::placement::Reasons;
 use crate::surface::{
-    Cause, Command, DiskTrouble, Event, Evidence, Fatal, Gone, Health, PathState, Reason, Reject,
-    Sight,
+    Cause, Command, DiskFailure, Event, Evidence, Fatal, Gone, Health, PathEvidence, PathState,
+    Reason, Reject,
 };
 use crate::types::{BootId, GroupId, NodeId, NodeSet, Now, PathId, ResourceId};
 use crate::witness::{Holder, Word};
@@ -403,25 +403,25 @@ impl<W: Write> Text<'_, W> {
                 self.node(node)?;
                 self.put("`")
             }
-            Event::CopyOld { group, yes: true } => {
+            Event::ReplicaOld { group, yes: true } => {
                 self.group(group)?;
                 self.put(": may not start here: the local replica is missing or may be outdated")
             }
-            Event::CopyOld { group, yes: false } => {
+            Event::ReplicaOld { group, yes: false } => {
                 self.group(group)?;
                 self.put(": the local replica is usable")
             }
-            Event::CopyWaits { group, .. } if self.config.split_brain == SplitBrain::Fence => {
+            Event::ReplicaWaits { group, .. } if self.config.split_brain == SplitBrain::Fence => {
                 self.group(group)?;
                 self.put(": the other replica is unreachable; writes are paused until its node answers or is fenced")
             }
-            Event::CopyWaits { group, left } => {
+            Event::ReplicaWaits { group, left } => {
                 self.group(group)?;
                 self.put(": the other replica is unreachable; writes are paused for ")?;
                 self.ms(left)?;
                 self.put(", until its node can no longer take over")
             }
-            Event::CopyAlone { group } => {
+            Event::ReplicaAlone { group } => {
                 self.group(group)?;
                 self.put(
                     ": running degraded on the local replica; the other replica is now outdated",
@@ -445,9 +445,9 @@ impl<W: Write> Text<'_, W> {
                 )
             }
             Event::Commanded { command } => self.command(command),
-            Event::Restored { wishes, serial } => write!(
+            Event::Restored { settings, serial } => write!(
                 self.out,
-                "state partition: restored {wishes} operator settings (table {serial})"
+                "state partition: restored {settings} operator settings (table {serial})"
             ),
             Event::ImageFile => self.put(
                 "state partition: another cluster file was active before this boot, but the \
@@ -474,7 +474,7 @@ impl<W: Write> Text<'_, W> {
             Event::WitnessRestarted => {
                 self.put("the witness was restarted: it does not vote during its hold-off")
             }
-            Event::WitnessSaid { word, holder } => self.word(word, holder),
+            Event::WitnessAnswered { word, holder } => self.word(word, holder),
             Event::WitnessRejected { reject, total } => write!(
                 self.out,
                 "witness: answer rejected, {} ({total} frames so far)",
@@ -537,11 +537,11 @@ impl<W: Write> Text<'_, W> {
         let mut separator = "; ";
         for n in 0..self.config.paths.len() {
             let sight = match evidence.paths[n] {
-                Sight::Elsewhere => continue,
-                Sight::NoCarrier => " no carrier",
-                Sight::Silent => " silent",
-                Sight::OneWay => " one-way",
-                Sight::Up => " up",
+                PathEvidence::Elsewhere => continue,
+                PathEvidence::NoCarrier => " no carrier",
+                PathEvidence::Silent => " silent",
+                PathEvidence::OneWay => " one-way",
+                PathEvidence::Up => " up",
             };
             self.put(separator)?;
             self.path(PathId::from_index(n))?;
@@ -589,31 +589,31 @@ impl<W: Write> Text<'_, W> {
     }
 
     /// The failure, and its remedy.
-    fn disk(&mut self, trouble: DiskTrouble) -> Result {
+    fn disk(&mut self, trouble: DiskFailure) -> Result {
         self.put("state partition: ")?;
         match trouble {
-            DiskTrouble::Unread(waited) => {
+            DiskFailure::Unread(waited) => {
                 self.put("not found or not read for ")?;
                 self.ms(waited)?;
                 self.put(
                     "; `kodo disk` lists the partitions, and `kodo disk install` makes this one",
                 )?;
             }
-            DiskTrouble::Foreign => {
+            DiskFailure::Foreign => {
                 self.put("contains foreign data and is not used; clear it with `kodo disk erase --partition`, or name another partition")?;
             }
-            DiskTrouble::Unreadable => {
+            DiskFailure::Unreadable => {
                 return self.put("cannot be read (corrupt, of another cluster, or signed with an earlier key): stored operator settings are lost, and it is rewritten");
             }
-            DiskTrouble::Overdue(waited) => {
+            DiskFailure::Overdue(waited) => {
                 self.put("a write is not confirmed for ")?;
                 self.ms(waited)?;
                 self.put("; check the disk")?;
             }
-            DiskTrouble::Refused(errno) => {
+            DiskFailure::Refused(errno) => {
                 write!(self.out, "the kernel refused a write with errno {errno}; check the disk")?;
             }
-            DiskTrouble::Gone => self.put("it disappeared; check the disk")?,
+            DiskFailure::Gone => self.put("it disappeared; check the disk")?,
         }
         self.put(". Until it works, operator settings on this node do not survive a power loss")
     }

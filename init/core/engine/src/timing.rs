@@ -42,7 +42,7 @@ pub fn is_too_slow(lease: Now, keepalive: Now, interval: Now) -> bool {
 }
 
 /// How many heartbeats in a row may get lost on every path before a healthy holder's lease ends.
-pub fn spare_beats(lease: Now, keepalive: Now) -> u128 {
+pub fn tolerated_heartbeat_losses(lease: Now, keepalive: Now) -> u128 {
     let confirmed = if wants_answers(lease, keepalive) { ANSWER } else { keepalive };
     let beats = lease.saturating_sub(confirmed).as_nanos() / keepalive.as_nanos().max(1);
     beats.saturating_sub(1)
@@ -113,7 +113,7 @@ mod tests {
     #[test]
     fn a_heartbeat_that_is_answered_needs_a_keepalive_less() {
         let keepalive = Now::from_millis(100);
-        let spare = |lease| spare_beats(Now::from_millis(lease), keepalive);
+        let spare = |lease| tolerated_heartbeat_losses(Now::from_millis(lease), keepalive);
         assert_eq!([spare(204), spare(205), spare(299), spare(300)], [0, 1, 1, 1]);
         assert_eq!([spare(399), spare(400), spare(440)], [1, 2, 2]);
         let deadtime = wait_bound(Now::from_millis(205), ANSWER);

@@ -6,7 +6,7 @@
 //! when the other one gave way; or, where silence may be trusted, when the other one has been
 //! silent for deadtime.
 
-use crate::peer::{Audition, Candidates};
+use crate::peer::{CandidateFrame, Candidates};
 use crate::types::{BootId, Now, PathId};
 
 /// The other machine, once it has proved itself by an echo.
@@ -40,7 +40,13 @@ pub(crate) enum Change {
 
 impl Twin {
     /// Takes an authentic frame with this node's id and another boot id.
-    pub(crate) fn hear(&mut self, now: Now, path: PathId, boot: BootId, seq: u64) -> Audition {
+    pub(crate) fn hear(
+        &mut self,
+        now: Now,
+        path: PathId,
+        boot: BootId,
+        seq: u64,
+    ) -> CandidateFrame {
         self.candidates.hear(now, path, boot, seq)
     }
 

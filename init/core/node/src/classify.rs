@@ -29,7 +29,7 @@ impl Node {
             | Event::Stopping { .. }
             | Event::Released { .. }
             | Event::Unmet { off: true, .. }
-            | Event::CopyOld { yes: false, .. }
+            | Event::ReplicaOld { yes: false, .. }
             | Event::Restored { .. }
             | Event::DiskWorks
             | Event::Staged { .. }
@@ -40,7 +40,7 @@ impl Node {
             | Event::CutOff { yes: false, .. }
             | Event::Health { health: Health::Green }
             | Event::Witness { yes: true, .. }
-            | Event::WitnessSaid { word: Word::Granted, .. }
+            | Event::WitnessAnswered { word: Word::Granted, .. }
             | Event::Refused { yes: false, .. }
             | Event::OtherFile { yes: false, .. }
             | Event::Banned { until: None, .. } => Class::INFO,
@@ -49,12 +49,12 @@ impl Node {
             | Event::Unanswered { .. }
             | Event::Banned { .. }
             | Event::Retrying { .. }
-            | Event::CopyOld { .. }
-            | Event::CopyWaits { .. }
+            | Event::ReplicaOld { .. }
+            | Event::ReplicaWaits { .. }
             | Event::Dropped { .. }
             | Event::Witness { .. }
             | Event::WitnessRestarted
-            | Event::WitnessSaid {
+            | Event::WitnessAnswered {
                 word: Word::Idle | Word::Unproven | Word::Taken | Word::HoldingOff(_),
                 ..
             }
@@ -90,7 +90,7 @@ impl Node {
             Event::NoQuorum { .. } | Event::NoEvidence { .. } | Event::Abstains { .. } => {
                 bare(Alert, Kind::NoQuorum)
             }
-            Event::WitnessSaid { .. } => bare(Alert, Kind::WitnessUnfit),
+            Event::WitnessAnswered { .. } => bare(Alert, Kind::WitnessUnfit),
             Event::Rejected { .. } | Event::WitnessRejected { .. } => {
                 bare(Alert, Kind::FramesRejected)
             }
@@ -137,7 +137,7 @@ impl Node {
                 of_group(Alert, Kind::SplitBrain, group).at(name(peer))
             }
             Event::Kept { group, from } => of_group(Info, Kind::SplitBrain, group).at(name(from)),
-            Event::CopyAlone { group } => of_group(Alert, Kind::VolumeDegraded, group),
+            Event::ReplicaAlone { group } => of_group(Alert, Kind::VolumeDegraded, group),
 
             Event::Commanded { .. } => bare(Info, Kind::Command),
             Event::Adopted { .. } => bare(Info, Kind::FileApplied),

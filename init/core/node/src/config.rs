@@ -5,7 +5,7 @@
 use core::fmt;
 
 use heapless::Vec;
-use kodo_engine::{Now, limits as engine, reload};
+use kodo_engine::{Now, limits as engine, staging};
 pub use kodo_netstack::Wire;
 use kodo_resource::service::ServiceIndex;
 use serde::{Deserialize, Serialize};
@@ -100,7 +100,7 @@ const _: () = assert!(
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Unfit {
     /// The engine refuses it.
-    Engine(reload::Unfit),
+    Engine(staging::Unfit),
     /// Ports, lines, static addresses or ping targets differ, which needs a new image.
     Ports,
     /// The file's tables contradict each other, or the running configuration.

@@ -62,6 +62,14 @@ pub enum Hindrance {
     NewFile,
 }
 
+/// How a node hands its groups over before it leaves.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Handover {
+    /// It is cancelled if clients would notice the departure.
+    Guarded,
+    Unconditional,
+}
+
 impl Node {
     /// Hands the groups over as far as possible, leaves, and then stops the machine.
     pub(crate) fn leave(&mut self, halt: Halt, who: &str) {
@@ -75,7 +83,11 @@ impl Node {
         };
         let groups = self.select(movable);
         let waits = engine.role() == MemberState::Member && groups.contains(&true);
-        if waits { self.hand_over(halt, false, groups) } else { self.depart(halt) }
+        if waits {
+            self.hand_over(halt, Handover::Unconditional, groups);
+        } else {
+            self.depart(halt);
+        }
     }
 
     /// Why a guarded reboot would be refused now, if it would be.
@@ -109,7 +121,7 @@ impl Node {
         match self.engine.role() {
             MemberState::Member => {
                 let groups = self.select(|id| self.engine.is_available(id));
-                self.hand_over(Halt::Reboot, true, groups);
+                self.hand_over(Halt::Reboot, Handover::Guarded, groups);
             }
             _ => self.depart(Halt::Reboot),
         }
@@ -212,12 +224,12 @@ impl Node {
     fn hand_over(
         &mut self,
         halt: Halt,
-        guarded: bool,
+        mode: Handover,
         groups: [bool; kodo_engine::limits::GROUPS],
     ) {
         self.departure = Some(Departure {
             halt,
-            guarded,
+            guarded: mode == Handover::Guarded,
             groups,
             file: self.config.engine.file_hash,
             began_at: self.now,

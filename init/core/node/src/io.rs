@@ -5,7 +5,7 @@
 
 use heapless::{String, Vec};
 use kodo_engine::surface::{Command, Fatal, Health, Level, Reason, Refusal};
-pub use kodo_engine::surface::{CopyState, CopyStatus, Unserved};
+pub use kodo_engine::surface::{ReplicaState, ReplicaStatus, Unserved};
 use kodo_engine::table::Block;
 use kodo_engine::{GroupId, NodeId, NodeSet, Now};
 pub use kodo_netstack::{Line, Port, Selection, VipIndex};
@@ -41,13 +41,13 @@ pub enum Input<'a> {
     Done(Token, Result<(), ActError>),
     /// The main process of a service ended, by itself or after a signal.
     Exited(ServiceId, Exit),
-    /// A probe child answered [`Output::Probe`]. `Ok`: the service is healthy; its promotion
+    /// A probe process answered [`Output::Probe`]. `Ok`: the service is healthy; its promotion
     /// score, 0 if it reports none. `Err`: why it is not healthy.
     Probed(Token, Result<i16, ProbeError>),
     /// The answer to [`Output::Examine`].
     Examined(ServiceId, Finding),
-    /// The state of this node's copy of a volume. Until the first one it cannot be used.
-    Copy(VolumeId, CopyStatus),
+    /// The state of this node's replica of a volume. Until the first one it cannot be used.
+    Copy(VolumeId, ReplicaStatus),
     /// New facts about a volume, for the status.
     Volume(VolumeId, VolumeFacts),
     /// True: stop the services that use this volume, and keep them down. False: start them again.
@@ -60,13 +60,13 @@ pub enum Input<'a> {
     Power(NodeId, bool),
     /// The answer to [`Output::CountFrames`].
     Frames(Port, u64),
-    /// An operator's request from the admin child. The node answers with [`Output::Reply`].
+    /// An operator's request from the admin process. The node answers with [`Output::Reply`].
     Operator(Token, Request),
     /// A new cluster file, arranged by [`Config::assign_slots`] after the running one. The node
     /// keeps it until operators activate it, and answers with [`Output::Staged`].
     Stage(Token, &'a Config),
-    /// News for the trial of an update.
-    Trial(trial::News<'a>),
+    /// News for the trial of a change.
+    Trial(trial::TrialInput<'a>),
     /// The hardware watchdog is open, or its state has changed.
     Watchdog {
         /// Timeout that the driver granted: time from the last feeding to the reset.
@@ -113,7 +113,7 @@ pub enum Output {
     Serial(Line, Vec<u8, { limits::SERIAL }>),
     /// Send a request to a privileged helper, which must answer with [`Input::Done`].
     Act(Token, Action),
-    /// Send a request to the probe child, which must answer with [`Input::Probed`].
+    /// Send a request to the probe process, which must answer with [`Input::Probed`].
     Probe(Token, ServiceId),
     /// Find out whether a service is busy or has failed. Answer with [`Input::Examined`].
     Examine(ServiceId, Symptom),
@@ -126,7 +126,7 @@ pub enum Output {
     /// The staged cluster file with this hash is active from now on. Later outputs refer to its
     /// services and VIPs.
     Adopted(u64),
-    /// A task for the trial of an update.
+    /// A task for the trial of a change.
     Trial(trial::Task),
     /// Let the kernel defer new connections to [`crate::Node::deferred`], and to no other service.
     Defer,
@@ -146,8 +146,8 @@ pub enum Output {
     QueryPower(NodeId),
     /// Read how many frames a port has received. Answer with [`Input::Frames`], if that is known.
     CountFrames(Port),
-    /// The copy of this volume here may mark the other one as outdated and accept writes alone. The
-    /// answer to [`CopyStatus::asks`].
+    /// The replica of this volume here may mark the other one as outdated and accept writes alone.
+    /// The answer to [`ReplicaStatus::asks`].
     GoAlone(VolumeId),
     /// Write this table to the state partition, into the slot given by the lowest bit of its
     /// serial number. Answer with [`Input::StateWritten`] once it is on disk.
@@ -235,10 +235,10 @@ pub enum Action {
     Promote(ServiceId, Reason),
     /// Run the hook that demotes it.
     Demote(ServiceId),
-    /// Make the copy here the primary and mount the volume. While that waits for
+    /// Make the replica here the primary and mount the volume. While that waits for
     /// [`Output::GoAlone`], [`Action::Unmount`] ends it.
     Mount(VolumeId, Reason),
-    /// Unmount the volume and make the copy here a secondary. Succeeds if it was not mounted.
+    /// Unmount the volume and make the replica here a secondary. Succeeds if it was not mounted.
     Unmount(VolumeId),
 }
 
@@ -319,7 +319,7 @@ impl AgentCode {
     pub const DEGRADED_PROMOTED: AgentCode = AgentCode(191);
 }
 
-/// A request from the admin child, which has authenticated, parsed and bounded it.
+/// A request from the admin process, which has authenticated, parsed and bounded it.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Request {
     /// Report the node's status.
@@ -381,14 +381,14 @@ pub enum Reply {
     },
     /// Done, or accepted.
     Ok {
-        /// Number of nodes that receive the order, this one included.
+        /// Number of nodes that receive the command, this one included.
         nodes: u8,
         /// The nodes among them that keep it across a power loss.
         disks: NodeSet,
     },
     /// Accepted, but it cannot be carried out now.
     Open {
-        /// Number of nodes that receive the order, this one included.
+        /// Number of nodes that receive the command, this one included.
         nodes: u8,
         /// The nodes among them that keep it across a power loss.
         disks: NodeSet,

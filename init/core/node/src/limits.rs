@@ -9,10 +9,10 @@ pub const NICS: usize = 16;
 pub const VIP_ADDRESSES_IPV6: usize = 256;
 /// Volumes and synced directories of a cluster: one for each service that keeps data of its own.
 pub const VOLUMES: usize = kodo_engine::limits::VOLUMES;
-/// Bytes of the reason why an order stays open: five of the longest names and some text.
+/// Bytes of the reason why a command stays open: five of the longest names and some text.
 pub const WHY: usize = 320;
-/// Bytes of the reason why a node is ill: a sensor's name, its reading and its limit.
-pub const ILLNESS: usize = 120;
+/// Bytes of the reason why a node is unhealthy: a sensor's name, its reading and its limit.
+pub const HEALTH_CAUSE: usize = 120;
 /// Bytes of a name.
 pub const NAME: usize = kodo_engine::limits::NAME;
 /// Bytes of an IPv6 address as text, the longest form.
@@ -49,7 +49,7 @@ pub const REMINDER: kodo_engine::Now = kodo_engine::Now::from_millis(500);
 pub const DEFERRAL: kodo_engine::Now = kodo_engine::Now::from_secs(120);
 /// Log lines kept in the ring.
 pub const LOG_RING: usize = 1024;
-/// Log lines in one reply to the admin child.
+/// Log lines in one reply to the admin process.
 pub const LOG_PAGE: usize = 16;
 
 const _: () = assert!(SERIAL > kodo_engine::limits::FRAME + 12, "COBS and CRC need room");
@@ -68,7 +68,7 @@ const _: () =
     assert!(kodo_netstack::limits::HEARTBEAT >= kodo_engine::limits::HEARTBEAT, "it fits");
 const _: () = assert!(SLOT >= kodo_engine::limits::STATE, "a slot holds a table");
 const _: () = assert!(LOG_PAGE <= LOG_RING, "a page comes from the ring");
-const _: () = assert!(ILLNESS + 40 <= LOG_TEXT, "a log line says it whole");
+const _: () = assert!(HEALTH_CAUSE + 40 <= LOG_TEXT, "a log line says it whole");
 /// More frames a second than this on a port count as a flood. An emulated node is saturated by a
 /// few thousand.
 pub const FLOOD: u128 = 500;

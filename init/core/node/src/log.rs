@@ -1,6 +1,6 @@
 //! The node's log: a ring of lines, in which the newest replace the oldest.
 //!
-//! Each line goes to the console once, through [`Log::poll`]. The admin child can read it again
+//! Each line goes to the console once, through [`Log::poll`]. The admin process can read it again
 //! through [`Log::page`]. Writing never blocks: a line that is too long is cut, and a reader that
 //! is too slow sees a gap in `seq`.
 

@@ -25,7 +25,9 @@ use crate::failure::Attempts;
 use crate::flood::Meter;
 use crate::hold::Hold;
 use crate::ids::Token;
-use crate::io::{ActError, Action, CopyStatus, Drill, Halt, Input, Line, Output, Port, Unserved};
+use crate::io::{
+    ActError, Action, Drill, Halt, Input, Line, Output, Port, ReplicaStatus, Unserved,
+};
 use crate::log::Log;
 use crate::planned_move::{DelayedStop, Neighbours, VipGate};
 use crate::requests::Requests;
@@ -55,13 +57,13 @@ pub struct Node {
     /// Whether the kernel's gate is in place.
     pub(crate) gate: bool,
     /// Reason for the health that this node reports, or for a worse one that is about to follow.
-    pub(crate) illness: String<{ limits::ILLNESS }>,
+    pub(crate) health_cause: String<{ limits::HEALTH_CAUSE }>,
     pub(crate) vips: [Vip; limits::VIPS],
     /// Whether the net helper is changing the addresses of a VIP that is up.
     pub(crate) rebinding: [bool; limits::VIPS],
     pub(crate) volumes: [Volume; limits::VOLUMES],
-    /// The copies of the volumes here.
-    pub(crate) copies: [(CopyStatus, VolumeFacts); limits::VOLUMES],
+    /// The replicas of the volumes here.
+    pub(crate) replicas: [(ReplicaStatus, VolumeFacts); limits::VOLUMES],
     pub(crate) holds: [Hold; limits::VOLUMES],
     pub(crate) restarts: Restarts,
     pub(crate) deferrals: Deferrals,
@@ -111,11 +113,11 @@ impl Node {
             now,
             watchdog: None,
             gate: false,
-            illness: String::new(),
+            health_cause: String::new(),
             vips: [Vip::default(); limits::VIPS],
             rebinding: [false; limits::VIPS],
             volumes: [Volume::default(); limits::VOLUMES],
-            copies: Default::default(),
+            replicas: Default::default(),
             holds: Default::default(),
             restarts: Restarts::default(),
             deferrals: Deferrals::new(),
@@ -182,7 +184,7 @@ impl Node {
             Input::Exited(service, exit) => self.exited(service, exit),
             Input::Probed(token, result) => self.probed(token, result),
             Input::Examined(service, finding) => self.handle_examined(service, finding),
-            Input::Copy(volume, copy) => self.copy(volume, copy),
+            Input::Copy(volume, replica) => self.replica(volume, replica),
             Input::Volume(volume, facts) => self.volume_facts(volume, facts),
             Input::Hold(volume, wanted) => self.hold(volume, wanted),
             Input::Run(service, begins) => self.handle_run(service, begins),
@@ -222,7 +224,8 @@ impl Node {
             Input::Timer => self.timer(),
             Input::PowerButton => self.leave(Halt::PowerOff, "power button"),
         }
-        self.netstack.calm_pings(self.engine.renewed_until(), self.config.engine.timing.keepalive);
+        self.netstack
+            .slow_down_pings(self.engine.renewed_until(), self.config.engine.timing.keepalive);
     }
 
     /// The next output, until `None`.
@@ -316,7 +319,7 @@ impl Node {
     /// Runs all timers. The engine comes last, so that it decides on the newest reports.
     fn timer(&mut self) {
         self.netstack.handle_timer(self.now);
-        self.spare_blocked();
+        self.extend_blocked_timeouts();
         self.supervisor.handle_timer(self.now);
         while let Some(action) = self.requests.overdue(self.now) {
             self.acted(&action, Err(ActError::Overdue));
@@ -333,7 +336,7 @@ impl Node {
     /// health that this node still reports.
     fn health(&mut self, health: Health, why: &str) {
         if health != Health::Green && health >= self.engine.health(self.config.engine.me) {
-            self.illness = status::name(why);
+            self.health_cause = status::name(why);
         }
         self.engine.handle_health(self.now, health);
     }
@@ -427,7 +430,7 @@ impl Node {
             Effect::Adopted(hash) => return self.adopt(hash),
             Effect::Log(event) => {
                 let config = &self.config.engine;
-                let why = &self.illness;
+                let why = &self.health_cause;
                 let ill = matches!(event, Event::Health { health } if health != Health::Green);
                 let class = self.classify(&event);
                 self.log.write_with(self.now, class, |out| {

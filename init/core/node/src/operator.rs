@@ -1,4 +1,4 @@
-//! Handles operators' requests, which the admin child relays.
+//! Handles operators' requests, which the admin process relays.
 //!
 //! An operator gets the answer before a drill breaks the node or a halt stops it.
 

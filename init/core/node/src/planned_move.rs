@@ -430,7 +430,7 @@ impl Node {
         let shares_port = self.config.port_shared & (1 << group.0) != 0;
         let group = &self.config.engine.groups[group.index()];
         let single = |member: &ResourceId| match self.target(*member) {
-            Target::Role(service) => self.supervisor.is_told(ServiceIndex(service.0)),
+            Target::Role(service) => self.supervisor.has_role_hooks(ServiceIndex(service.0)),
             Target::Volume(_) => true,
             Target::Vip(index) => self.is_anycast(index),
             Target::Service(_) => false,

@@ -50,9 +50,9 @@ impl Node {
             gate: self.gate,
             holdup: self.engine.holdup(self.now),
             lease_margin: self.engine.lease_margin(),
-            illness: match self.engine.health(config.me) {
+            health_cause: match self.engine.health(config.me) {
                 Health::Green => String::new(),
-                _ => self.illness.clone(),
+                _ => self.health_cause.clone(),
             },
             reachable: self.engine.reachable(self.now),
             strangers: self.strangers(),
@@ -223,7 +223,7 @@ impl Node {
             failures: seen.failures,
             bar: seen.bar,
             sees: self.engine.sees_group(self.now, id),
-            once: self.engine.wished_once(id),
+            once: self.engine.is_preferred_once(id),
         }
     }
 

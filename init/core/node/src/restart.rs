@@ -236,7 +236,7 @@ impl Node {
                     if now < move_at {
                         return Some(restart.phase);
                     }
-                    restart.preferred = self.engine.lasting_wish(role).or(restart.preferred);
+                    restart.preferred = self.engine.lasting_preference(role).or(restart.preferred);
                     let is_ordered = self.engine.peers().any(|node| {
                         self.engine.handle_command(now, Command::Move(role, node, true)).is_ok()
                     });

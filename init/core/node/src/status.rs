@@ -13,7 +13,7 @@ use crate::limits;
 pub use crate::text::{Name, name};
 use crate::volume_facts::VolumeFacts;
 pub use kodo_engine::surface::Bar;
-use kodo_engine::surface::CopyStatus;
+use kodo_engine::surface::ReplicaStatus;
 use kodo_resource::service::Finding;
 
 /// The status of a node and of the cluster as this node sees it.
@@ -53,8 +53,8 @@ pub struct Status {
     pub holdup: Option<Holdup>,
     /// The least time that was left of the lease lately.
     pub lease_margin: Option<Now>,
-    /// Why this node is ill. Empty if it is healthy.
-    pub illness: String<{ limits::ILLNESS }>,
+    /// Why this node is unhealthy. Empty if it is healthy.
+    pub health_cause: String<{ limits::HEALTH_CAUSE }>,
     /// Whether the public network is reachable, as far as known.
     pub reachable: bool,
     /// The cluster's addresses for which machines outside the cluster answer, as seen from here.
@@ -87,11 +87,11 @@ pub struct VolumeStatus {
     pub name: Name,
     /// The node with the other replica, if it is mirrored.
     pub peer: Option<Name>,
-    /// The state of the copy here.
-    pub copy: CopyStatus,
+    /// The state of the replica here.
+    pub replica: ReplicaStatus,
     /// Whether it is mounted here.
     pub mounted: bool,
-    /// Its size, and how its copies differ.
+    /// Its size, and how its replicas differ.
     pub facts: VolumeFacts,
     /// What its replica waits for or risks, unless it is in sync.
     pub risk: Option<kodo_engine::surface::ReplicaRisk>,
@@ -135,7 +135,7 @@ pub struct WitnessStatus {
     pub word: WitnessWord,
     /// The round trip to it, if that is too long to sustain a lease.
     pub slow: Option<Now>,
-    /// The node that it speaks for.
+    /// The node that it votes for.
     pub holder: Option<Name>,
 }
 
@@ -147,13 +147,13 @@ pub enum WitnessWord {
     None,
     /// No node here needs its decision.
     Idle,
-    /// It speaks for this node.
+    /// It votes for this node.
     Granted,
-    /// It speaks for another node.
+    /// It votes for another node.
     Taken,
-    /// It has just started and speaks for no node yet.
+    /// It has just started and votes for no node yet.
     HoldingOff,
-    /// Its hold-off is too short for this cluster, so it never speaks for a node.
+    /// Its hold-off is too short for this cluster, so it never votes for a node.
     WaitTooLong,
 }
 
@@ -194,7 +194,7 @@ pub struct NodeStatus {
     /// Whether an operator put it on standby.
     pub standby: bool,
     /// Whether it died too often. Such a node runs nothing while others can, until an operator
-    /// orders it `online`.
+    /// commands it `online`.
     pub quarantined: bool,
     /// Its health, as far as it reports it.
     pub health: Health,
@@ -212,7 +212,7 @@ pub struct NodeStatus {
     pub paths: Vec<PathStatus>,
 }
 
-/// Whether a node's state partition holds the operators' orders, as far as known.
+/// Whether a node's state partition holds the operators' commands, as far as known.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[serde(rename_all = "kebab-case")]
 pub enum DiskStatus {
@@ -221,9 +221,9 @@ pub enum DiskStatus {
     None,
     /// The partition was not found or read yet, or writes to it fail.
     Failing,
-    /// The partition works, but does not hold all orders yet.
+    /// The partition works, but does not hold all commands yet.
     Writing,
-    /// The partition holds all orders, so they survive a power loss.
+    /// The partition holds all commands, so they survive a power loss.
     Kept,
 }
 
@@ -265,7 +265,7 @@ pub struct GroupStatus {
     pub bar: Option<Bar>,
     /// Placement's input about the group.
     pub sees: State,
-    /// Whether the operator's move order is forgotten when the group moves again.
+    /// Whether the operator's move command is forgotten when the group moves again.
     pub once: bool,
 }
 

@@ -1,4 +1,4 @@
-//! The trial of an update, before it becomes active: of a service's files, of new versions, of BGP
+//! The trial of a change, before it becomes active: of a service's files, of new versions, of BGP
 //! peers and of a packet filter.
 //!
 //! Each attempt goes through the same phases, and skips those that its subject lacks:
@@ -8,11 +8,11 @@
 //! ```
 //!
 //! **One rule for rollback:** all that a trial has changed on this node is undone together, unless
-//! the update becomes active first. That happens when an attempt fails, when a service fails after
+//! the change becomes active first. That happens when an attempt fails, when a service fails after
 //! it has passed, when the operator cancels, and when the operator is silent for [`SILENCE`].
 //!
-//! A process that has seen the update is *exposed*. Its failure is hidden from the engine, so a
-//! trial causes no failover. That ends only when the service works without the update again.
+//! A process that has seen the change is *exposed*. Its failure is hidden from the engine, so a
+//! trial causes no failover. That ends only when the service works without the change again.
 
 pub(crate) mod messages;
 
@@ -29,7 +29,7 @@ use crate::ids::{ServiceId, Token};
 use crate::io::{Output, ProbeError};
 use crate::node::Node;
 use crate::service_set::ServiceSet;
-pub use crate::trial::messages::{Caveat, Check, Evidence, Fault, News, Run, Subject, Task};
+pub use crate::trial::messages::{Caveat, Check, Evidence, Fault, Run, Subject, Task, TrialInput};
 
 /// A trial ends when its operator has sent no request for this long.
 pub const SILENCE: Now = Now::from_secs(60);
@@ -78,14 +78,14 @@ pub(crate) struct Trial {
     /// The [`Task::Undo`] without an answer, and its limit.
     undoing: Option<(Token, Now)>,
     exposed: ServiceSet,
-    /// The exposed services that have started with the update, so that only a restart takes it
+    /// The exposed services that have started with the change, so that only a restart takes it
     /// away.
     started: ServiceSet,
     /// The services of the present attempt, and those of them that have yet to pass a health check.
     watched: ServiceSet,
     unproven: ServiceSet,
     /// The services that were watched when the rollback began. Until it ends, they start with the
-    /// update.
+    /// change.
     withdrawn: ServiceSet,
     /// The latest [`Caveat`], and the routes without a server before the attempt.
     caveat: Caveat,
@@ -122,7 +122,7 @@ impl Trial {
         self.undoing.is_some()
     }
 
-    /// Whether a start gets nothing of an update.
+    /// Whether a start gets nothing of a change.
     fn is_undone(&self) -> bool {
         self.ends_at.is_none() && self.undoing.is_none()
     }
@@ -157,6 +157,13 @@ impl Trial {
     }
 }
 
+/// Whether the subject of a trial was put into effect.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Effect {
+    Applied,
+    Untouched,
+}
+
 impl Node {
     /// Whether this service is the subject of an attempt.
     #[must_use]
@@ -165,31 +172,35 @@ impl Node {
         matches!(subject, Some(Subject::Service(tried, ..)) if tried == service)
     }
 
-    pub(crate) fn handle_trial(&mut self, news: News<'_>) {
+    pub(crate) fn handle_trial(&mut self, news: TrialInput<'_>) {
         match news {
-            News::Try(subject) => self.begin_attempt(subject),
-            News::Reminder => self.trial.ends_at = self.trial.ends_at.map(|_| self.now + SILENCE),
-            News::Cancel => self.roll_back(None),
-            News::Activated => {
+            TrialInput::Try(subject) => self.begin_attempt(subject),
+            TrialInput::Reminder => {
+                self.trial.ends_at = self.trial.ends_at.map(|_| self.now + SILENCE);
+            }
+            TrialInput::Cancel => self.roll_back(None),
+            TrialInput::Activated => {
                 self.trial = Trial::default();
                 self.supervisor.adopt(self.now, &self.config.supervisor, 0);
             }
-            News::Done(token, _) if self.trial.undoing.is_some_and(|(own, _)| own == token) => {
+            TrialInput::Done(token, _)
+                if self.trial.undoing.is_some_and(|(own, _)| own == token) =>
+            {
                 self.end_undo();
             }
-            News::Checked(token, check) => self.handle_checked(token, check),
-            News::Done(token, is_done) => self.handle_applied(token, is_done, &[]),
-            News::Versions(token, versions) => self.handle_applied(token, true, versions),
-            News::Peers(evidence) => {
+            TrialInput::Checked(token, check) => self.handle_checked(token, check),
+            TrialInput::Done(token, is_done) => self.handle_applied(token, is_done, &[]),
+            TrialInput::Versions(token, versions) => self.handle_applied(token, true, versions),
+            TrialInput::Peers(evidence) => {
                 if let Some(attempt) = &mut self.trial.attempts[Subject::Peers.kind()] {
                     attempt.evidence = evidence;
                 }
             }
-            News::Caveat(caveat) => self.trial.caveat = caveat,
-            News::SignalIgnored(id) if self.trial.watched.contains(ServiceIndex(id.0)) => {
+            TrialInput::Caveat(caveat) => self.trial.caveat = caveat,
+            TrialInput::SignalIgnored(id) if self.trial.watched.contains(ServiceIndex(id.0)) => {
                 self.fail_services(Fault::SignalIgnored);
             }
-            News::SignalIgnored(_) => {}
+            TrialInput::SignalIgnored(_) => {}
         }
     }
 
@@ -220,7 +231,7 @@ impl Node {
             return match result {
                 _ if self.trial.is_undoing() => {}
                 Ok(()) => self.apply(subject),
-                Err(_) => self.pass(subject, false),
+                Err(_) => self.pass(subject, Effect::Untouched),
             };
         }
         if !self.trial.watched.contains(index) || !self.trial.exposed.contains(index) {
@@ -273,9 +284,11 @@ impl Node {
             }
             Phase::Queued => return self.leave_queue(subject),
             Phase::Restarting if self.has_restarted() => self.watch(subject),
-            Phase::Watching { from } if self.now >= from && is_good => self.pass(subject, true),
+            Phase::Watching { from } if self.now >= from && is_good => {
+                self.pass(subject, Effect::Applied);
+            }
             Phase::Watching { .. } if is_late && evidence == Evidence::Tolerable => {
-                self.pass(subject, true);
+                self.pass(subject, Effect::Applied);
             }
             _ if is_late => self.roll_back(Some((subject, Fault::Overdue))),
             _ => return false,
@@ -309,7 +322,7 @@ impl Node {
         let Subject::Service(service, run) = subject else { return false };
         let runs = |service| self.supervisor.state(service) == State::Running;
         match (self.group_with(service), run) {
-            (None, _) | (_, Run::Untouched) => self.pass(subject, false),
+            (None, _) | (_, Run::Untouched) => self.pass(subject, Effect::Untouched),
             (Some(group), _) if self.is_restarting_any(group) || self.trial.is_undoing() => {
                 return false;
             }
@@ -320,7 +333,7 @@ impl Node {
             (Some(group), Run::Version { .. }) if self.services_of(group).all(runs) => {
                 self.apply(subject);
             }
-            _ => self.pass(subject, false),
+            _ => self.pass(subject, Effect::Untouched),
         }
         true
     }
@@ -421,12 +434,12 @@ impl Node {
         self.enter(subject, Phase::Watching { from: self.now + settle }, limit);
     }
 
-    fn pass(&mut self, subject: Subject, was_in_effect: bool) {
+    fn pass(&mut self, subject: Subject, effect: Effect) {
         self.trial.attempts[subject.kind()] = None;
         if subject.kind() == SERVICES {
             self.trial.watched = ServiceSet::default();
         }
-        self.trial.ask(Task::Pass(subject, was_in_effect));
+        self.trial.ask(Task::Pass(subject, effect == Effect::Applied));
     }
 
     fn fail_services(&mut self, fault: Fault) {
@@ -450,7 +463,7 @@ impl Node {
         self.trial.ask(Task::Undo(token, fault));
     }
 
-    /// The files of the active update are back. A service that has started or failed with others
+    /// The files of the active change are back. A service that has started or failed with others
     /// restarts.
     fn end_undo(&mut self) {
         self.trial.undoing = None;

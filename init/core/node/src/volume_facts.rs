@@ -24,13 +24,13 @@ pub struct VolumeFacts {
     pub size: u64,
     /// Progress of a resync.
     pub resync: Option<Resync>,
-    /// Progress of a comparison of the copies.
+    /// Progress of a comparison of the replicas.
     pub comparison: Option<Resync>,
-    /// Bytes here that are known to differ from the other copy.
+    /// Bytes here that are known to differ from the other replica.
     pub differing: u64,
-    /// Since when the copy here is not in sync; zero if it never was since the boot.
+    /// Since when the replica here is not in sync; zero if it never was since the boot.
     pub apart_since: Option<Now>,
-    /// Each copy has writes that the other one lacks.
+    /// Each replica has writes that the other one lacks.
     pub diverged: bool,
     /// A comparison found differences. No resync overwrites them until an operator has chosen.
     pub contested: bool,
@@ -120,7 +120,7 @@ impl Problem {
     }
 }
 
-/// Progress of a resync or comparison. [`CopyState::Unusable`] says that the copy here is the
+/// Progress of a resync or comparison. [`ReplicaState::Unusable`] says that the replica here is the
 /// target.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Resync {

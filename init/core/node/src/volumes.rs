@@ -1,7 +1,7 @@
 //! Connects the state machine of a volume to the helper and the engine.
 //!
-//! The helper mounts and unmounts it and reports the state of the copy here. The engine decides
-//! whether that copy may be used.
+//! The helper mounts and unmounts it and reports the state of the replica here. The engine decides
+//! whether that replica may be used.
 
 use kodo_engine::surface::Reason;
 use kodo_engine::{GroupId, ResourceId};
@@ -11,7 +11,7 @@ use kodo_resource::volume::{Cue, Step, Volume};
 use crate::config::Target;
 use crate::hold::Hold;
 use crate::ids::VolumeId;
-use crate::io::{Action, CopyStatus, Output};
+use crate::io::{Action, Output, ReplicaStatus};
 use crate::limits;
 use crate::node::Node;
 use crate::status::VolumeStatus;
@@ -37,24 +37,25 @@ impl Node {
         }
     }
 
-    /// Tells the engine the state of the copy here.
-    pub(crate) fn copy(&mut self, id: VolumeId, copy: CopyStatus) {
+    /// Tells the engine the state of the replica here.
+    pub(crate) fn replica(&mut self, id: VolumeId, replica: ReplicaStatus) {
         if let Some(resource) = self.resource_of(Target::Volume(id)) {
-            self.copies[usize::from(id.0)].0 = copy;
-            self.engine.handle_copy(self.now, resource, copy);
+            self.replicas[usize::from(id.0)].0 = replica;
+            self.engine.handle_replica_status(self.now, resource, replica);
         }
     }
 
-    /// Tells the engine the state of all copies again, because volumes may be in other groups now.
+    /// Tells the engine the state of all replicas again, because volumes may be in other groups
+    /// now.
     pub(crate) fn repeat_copies(&mut self) {
         for id in (0..).map(VolumeId).take(limits::VOLUMES) {
-            self.copy(id, self.copies[usize::from(id.0)].0);
+            self.replica(id, self.replicas[usize::from(id.0)].0);
         }
     }
 
     /// Begins the time limits again of the services and mounts that wait for a volume, or for an
     /// earlier member.
-    pub(crate) fn spare_blocked(&mut self) {
+    pub(crate) fn extend_blocked_timeouts(&mut self) {
         let engine = &self.config.engine;
         let blocked = engine.group_ids().flat_map(|id| {
             let is_blocked = self.engine.is_blocked_by_volume(id);
@@ -67,7 +68,7 @@ impl Node {
             let until = self.now + file.start_timeout.max(file.stop_timeout);
             let target = self.target(*resource);
             if let Target::Service(service) = target {
-                self.supervisor.spare(self.now, ServiceIndex(service.0));
+                self.supervisor.extend_timeouts(self.now, ServiceIndex(service.0));
             }
             self.requests.extend(until, |action| match *action {
                 Action::Mount(id, _) | Action::Unmount(id) => target == Target::Volume(id),
@@ -81,7 +82,7 @@ impl Node {
 
     /// Notes facts for the status.
     pub(crate) fn volume_facts(&mut self, id: VolumeId, facts: VolumeFacts) {
-        if let Some((_, known)) = self.copies.get_mut(usize::from(id.0)) {
+        if let Some((_, known)) = self.replicas.get_mut(usize::from(id.0)) {
             *known = facts;
         }
     }
@@ -96,17 +97,17 @@ impl Node {
             let group = own.find(|id| engine.groups[id.index()].members.contains(&resource))?;
             let peer = engine.replicas(group).without(engine.me).lowest();
             let peer = peer.map(|peer| engine.nodes[peer.index()].clone());
-            let (copy, facts) = self.copies[usize::from(id.0)];
+            let (replica, facts) = self.replicas[usize::from(id.0)];
             let name = engine.resources[resource.index()].name.clone();
             let mounted = self.volumes[usize::from(id.0)] == Volume::Up;
             let risk = self.engine.replica_risk(resource);
             let keeping = self.engine.keeping(resource);
-            Some(VolumeStatus { name, peer, copy, mounted, facts, risk, keeping })
+            Some(VolumeStatus { name, peer, replica, mounted, facts, risk, keeping })
         };
         self.targets().filter_map(here).collect()
     }
 
-    /// The answer of the engine to a copy that asks.
+    /// The answer of the engine to a replica that asks.
     pub(crate) fn go_alone(&self, resource: ResourceId) -> Option<Output> {
         match self.target(resource) {
             Target::Volume(id) => Some(Output::GoAlone(id)),

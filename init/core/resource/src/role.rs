@@ -25,37 +25,44 @@ pub(crate) enum Promotion {
 pub(crate) enum Follows {
     Nothing,
     /// Report this.
-    Say(Word),
+    Report(RoleReport),
     /// Kill the instance, because nothing else ends the role for certain.
     Kill,
 }
 
 /// A report about a role.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Word {
+pub(crate) enum RoleReport {
     Promoted,
     PromoteFailed,
     Demoted,
     Lost,
 }
 
-impl Word {
+impl RoleReport {
     pub(crate) fn of(self, service: ServiceIndex) -> Event {
         match self {
-            Word::Promoted => Event::Promoted(service),
-            Word::PromoteFailed => Event::PromoteFailed(service),
-            Word::Demoted => Event::Demoted(service),
-            Word::Lost => Event::RoleLost(service),
+            RoleReport::Promoted => Event::Promoted(service),
+            RoleReport::PromoteFailed => Event::PromoteFailed(service),
+            RoleReport::Demoted => Event::Demoted(service),
+            RoleReport::Lost => Event::RoleLost(service),
         }
     }
+}
+
+/// The role that an instance is to have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Wanted {
+    Promoted,
+    Demoted,
 }
 
 impl Promotion {
     /// Promotes the instance, if it is ready. `until` is the hook's deadline.
     pub(crate) fn promote(&mut self, ready: bool, until: Now, reason: u8) -> Follows {
         match self {
-            Promotion::Plain if !ready => return Follows::Say(Word::PromoteFailed),
-            Promotion::Promoted if ready => return Follows::Say(Word::Promoted),
+            Promotion::Plain if !ready => return Follows::Report(RoleReport::PromoteFailed),
+            Promotion::Promoted if ready => return Follows::Report(RoleReport::Promoted),
             Promotion::Demoting { again, .. } => *again = Some(reason),
             // an instance that is ending reports the outcome when it has ended
             Promotion::Plain | Promotion::Promoted => {
@@ -67,12 +74,13 @@ impl Promotion {
     }
 
     /// Promotes or demotes an instance that has no hooks for it.
-    pub(crate) fn note(&mut self, promoted: bool, ready: bool) -> Follows {
-        *self = if promoted && ready { Promotion::Promoted } else { Promotion::Plain };
-        Follows::Say(match (promoted, ready) {
-            (false, _) => Word::Demoted,
-            (true, true) => Word::Promoted,
-            (true, false) => Word::PromoteFailed,
+    pub(crate) fn note(&mut self, role: Wanted, ready: bool) -> Follows {
+        *self =
+            if role == Wanted::Promoted && ready { Promotion::Promoted } else { Promotion::Plain };
+        Follows::Report(match (role == Wanted::Promoted, ready) {
+            (false, _) => RoleReport::Demoted,
+            (true, true) => RoleReport::Promoted,
+            (true, false) => RoleReport::PromoteFailed,
         })
     }
 
@@ -81,7 +89,7 @@ impl Promotion {
         let (asked, doubt) = match *self {
             Promotion::Plain | Promotion::Promoting { asked: false, .. } => {
                 *self = Promotion::Plain;
-                return Follows::Say(Word::Demoted);
+                return Follows::Report(RoleReport::Demoted);
             }
             // it is unknown how far the promotion hook got
             Promotion::Promoting { asked: true, .. } => (true, true),
@@ -101,10 +109,10 @@ impl Promotion {
     pub(crate) fn acted(&mut self, kind: ActionKind, ok: bool, promote_by: Now) -> Follows {
         let (next, word) = match (*self, kind) {
             (Promotion::Promoting { asked: true, .. }, ActionKind::Promote) => {
-                (Promotion::Promoted, Some(Word::Promoted))
+                (Promotion::Promoted, Some(RoleReport::Promoted))
             }
             (Promotion::Demoting { asked: true, again, .. }, ActionKind::Demote) => match again {
-                None => (Promotion::Plain, Some(Word::Demoted)),
+                None => (Promotion::Plain, Some(RoleReport::Demoted)),
                 Some(reason) => {
                     let until = promote_by;
                     let asked = false;
@@ -117,18 +125,18 @@ impl Promotion {
             return Follows::Kill;
         }
         *self = next;
-        word.map_or(Follows::Nothing, Follows::Say)
+        word.map_or(Follows::Nothing, Follows::Report)
     }
 
     /// The instance was killed, so the role is over.
-    pub(crate) fn dead(&mut self) -> Option<Word> {
+    pub(crate) fn dead(&mut self) -> Option<RoleReport> {
         match core::mem::take(self) {
             Promotion::Plain => None,
-            Promotion::Promoted => Some(Word::Lost),
+            Promotion::Promoted => Some(RoleReport::Lost),
             Promotion::Promoting { .. } | Promotion::Demoting { again: Some(_), .. } => {
-                Some(Word::PromoteFailed)
+                Some(RoleReport::PromoteFailed)
             }
-            Promotion::Demoting { again: None, .. } => Some(Word::Demoted),
+            Promotion::Demoting { again: None, .. } => Some(RoleReport::Demoted),
         }
     }
 

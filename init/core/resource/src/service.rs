@@ -281,7 +281,7 @@ impl Supervisor {
 
     /// Whether a service has hooks for promotion and demotion.
     #[must_use]
-    pub fn is_told(&self, service: ServiceIndex) -> bool {
+    pub fn has_role_hooks(&self, service: ServiceIndex) -> bool {
         self.services[usize::from(service.0)].config().told
     }
 
@@ -329,10 +329,10 @@ impl Supervisor {
         self.services.iter_mut().for_each(|service| service.stalled(gap));
     }
 
-    /// Takes the news that a service waits for its volume, so that it can neither answer nor stop.
+    /// Records that a service waits for its volume, so that it can neither answer nor stop.
     /// Its time limits and health checks begin again.
-    pub fn spare(&mut self, now: Now, service: ServiceIndex) {
-        self.services[usize::from(service.0)].spare(now);
+    pub fn extend_timeouts(&mut self, now: Now, service: ServiceIndex) {
+        self.services[usize::from(service.0)].extend_timeouts(now);
     }
 
     /// Runs all timers. Early and repeated calls have no effect.

@@ -1,8 +1,8 @@
 //! The state machine of one volume on this node, of any kind.
 //!
-//! Owns the order of the steps. The helper does each of them: it makes this node's copy the primary
-//! and mounts it, or unmounts it and makes it a secondary. A step that failed or was overdue may
-//! still take effect, so a failed start is undone before it is reported.
+//! Owns the order of the steps. The helper does each of them: it makes this node's replica the
+//! primary and mounts it, or unmounts it and makes it a secondary. A step that failed or was
+//! overdue may still take effect, so a failed start is undone before it is reported.
 
 use crate::Outcome;
 

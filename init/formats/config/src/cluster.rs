@@ -42,7 +42,7 @@ pub use kodo_settings::volume::{FileSystem, Partition};
 pub use self::admin::{Admin, Tls, Token};
 pub use self::boot::{BootRange, Console, Firmware, Image, Microcode, Suite};
 pub use self::filter::{Filter, Network};
-pub use self::group::{Colocation, Group, Location, Member, Order, Worth};
+pub use self::group::{Colocation, Group, Location, LocationScore, Member, Order};
 pub use self::identity::IdentityError;
 pub use self::node::{End, Fence, FenceKind, Node, Path, PathKind, Serial};
 pub use self::port::{Bond, BondMode, Nic, NicRole, Route, Transport, Tuning};
@@ -97,7 +97,7 @@ pub struct Cluster {
     /// contain none.
     #[serde(skip)]
     pub enrolled: bool,
-    /// Which firmware for network cards the images contain.
+    /// Which firmware for NICs the images contain.
     #[serde(skip)]
     pub firmware: Firmware,
     /// The other settings that only the image builder reads.

@@ -20,7 +20,7 @@ mod shared;
 mod tools;
 
 pub use kodo_sealed::bundle::Bundle;
-pub use kodo_sealed::{Update, files};
+pub use kodo_sealed::{ChangeSet, files};
 
 pub use crate::assembly::lower::UnknownNode;
 pub use crate::cluster::{BootRange, Cluster};
@@ -30,7 +30,7 @@ pub use crate::features::service::bounds::OPEN_FILES;
 pub use crate::features::service::seccomp;
 pub use crate::features::service::{recipe, start};
 pub use crate::features::{filter, monitoring};
-pub use crate::shared::changes::{Change, Place, Takes};
+pub use crate::shared::changes::{Change, ChangeCost, Place};
 pub use crate::shared::secrets::{FileKind, LoadError, Loader, no_files};
 pub use crate::shared::size::parse_size;
 pub use crate::shared::{secrets, text, time, words};

@@ -1,6 +1,6 @@
 //! Which changes need a new image, and what `kodo check` says of gateways with services.
 
-use kodo_config::{Cluster, Takes};
+use kodo_config::{ChangeCost, Cluster};
 
 const GATEWAY: &str = include_str!("../../../../image/examples/gateway.toml");
 const DATABASE: &str = include_str!("../../../../image/examples/database.toml");
@@ -22,7 +22,7 @@ fn gateway(more: &str) -> Cluster {
 fn lacking([image, old, new]: [&Cluster; 3]) -> Vec<String> {
     let changes = new.changes_on(image, old).into_iter();
     changes
-        .filter(|change| change.takes == Takes::Images)
+        .filter(|change| change.takes == ChangeCost::Images)
         .map(|change| change.place.to_string())
         .collect()
 }

@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use kodo_config::{Cluster, Diagnostic, Takes};
+use kodo_config::{ChangeCost, Cluster, Diagnostic};
 use kodo_node::io::{Port, VipIndex};
 
 const HEAD: &str = "schema = 1\n[cluster]\nname = \"edge\"\nsplit_brain = \"accept\"\n\
@@ -91,7 +91,7 @@ fn each_new_key_of_a_port_is_accepted_and_changes_the_hash() {
     for text in texts {
         let new = accepted(&text);
         assert_ne!(new.file_hash(), old.file_hash(), "{text}");
-        assert_eq!(new.changes(&old)[0].takes, Takes::Images, "{text}");
+        assert_eq!(new.changes(&old)[0].takes, ChangeCost::Images, "{text}");
     }
     assert_eq!(accepted(&plain.replace(VIP, &format!("[{VIP}]"))).file_hash(), old.file_hash());
 }
@@ -226,7 +226,7 @@ fn only_an_address_that_changes_its_vip_restarts_a_group() {
     let restarts = |old: &[&str], new: &[&str]| {
         let [old, new] = [old, new].map(|vips| accepted(&file(&[LAN], vips)));
         let stops = !new.parting(&old).unwrap().is_empty();
-        let told = new.changes(&old).iter().any(|change| change.takes == Takes::Restart);
+        let told = new.changes(&old).iter().any(|change| change.takes == ChangeCost::Restart);
         assert_eq!(told, stops, "{:?}", new.changes(&old));
         stops
     };

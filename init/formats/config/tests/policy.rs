@@ -4,7 +4,7 @@
 use std::fmt::Write as _;
 use std::time::Duration;
 
-use kodo_config::cluster::{Colocation, Location, Order, Worth};
+use kodo_config::cluster::{Colocation, Location, LocationScore, Order};
 use kodo_config::{Cluster, Diagnostic, Severity};
 use kodo_engine::GroupId;
 use kodo_engine::config::{self as engine, Affinity};
@@ -66,7 +66,7 @@ fn example() -> String {
 #[test]
 fn the_nodes_get_what_the_file_says() {
     let cluster = accepted(&example());
-    let at = |node, score| Location { node, worth: Worth::Score(score) };
+    let at = |node, score| Location { node, worth: LocationScore::Score(score) };
     assert_eq!(cluster.groups[0].locations, [at(0, 50), at(2, 50)]);
     assert_eq!(
         cluster.colocations[1],

@@ -68,7 +68,7 @@ impl fmt::Display for Unopened {
                  node's release",
             ),
             Unopened::Key => {
-                write!(f, "{NEW_KEY}. If it does accept the key, the update was damaged in transit")
+                write!(f, "{NEW_KEY}. If it does accept the key, the change was damaged in transit")
             }
             Unopened::Replaces => f.write_str(
                 "it was built to replace a different file than the running one; apply it again",

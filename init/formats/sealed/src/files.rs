@@ -9,7 +9,7 @@ pub use kodo_settings::image::Digests;
 
 /// The directory of an image that has the [`Listing`] of each service, by the service's name.
 pub const DIRECTORY: &str = "/etc/kodo/files";
-/// Size limit of the listings in an update, or of the files in the form that contains them.
+/// Size limit of the listings in a change, or of the files in the form that contains them.
 pub const LARGEST: usize = 4 << 20;
 
 /// One file of a service.

@@ -1,7 +1,7 @@
-//! What a cluster remembers of its services' deploys. It is a part of each update.
+//! What a cluster remembers of its services' deploys. It is a part of each change.
 //!
 //! It is encoded among the listings, under names that no service can have. So releases that do not
-//! know it still read the update.
+//! know it still read the change.
 
 use std::collections::BTreeMap;
 

@@ -1,10 +1,10 @@
 //! The formats that are encrypted and authenticated with a key derived from the cluster key. The
-//! main one is the update for running nodes: a cluster file, and the files that its services serve.
+//! main one is the change for running nodes: a cluster file, and the files that its services serve.
 //!
-//! There are three sealed forms: a [`manifest::Manifest`], and the older [`Update`] and [`Bundle`].
-//! Nodes read all of them, and `kodo` sends the newest that all nodes know.
-//! A node stores an update, and passes it on, sealed for the
-//! image from which it booted. An image that is built later is newer than the update.
+//! There are three sealed forms: a [`manifest::Manifest`], and the older [`ChangeSet`] and
+//! [`Bundle`]. Nodes read all of them, and `kodo` sends the newest that all nodes know. A node
+//! stores a change, and passes it on, sealed for the image from which it booted. An image that is
+//! built later is newer than the change.
 
 pub mod archive;
 pub mod bundle;
@@ -33,18 +33,18 @@ use serde::{Deserialize, Serialize};
 use crate::cipher::{derive, hex};
 use crate::files::File;
 
-/// The size limit of an update in bytes.
+/// The size limit of a change in bytes.
 pub const LARGEST: usize = bundle::LARGEST + files::LARGEST;
 
 const SEALED: Kind = Kind { magic: b"kodo file 2\0", purpose: b"kodo file 2", largest: LARGEST };
 
-/// The form in which a node stores an update.
+/// The form in which a node stores a change.
 const KEPT: Kind = Kind { magic: b"kodo kept 1\0", purpose: b"kodo kept", largest: LARGEST };
 
-/// A config update for running nodes.
+/// A config change for running nodes.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Update {
-    /// The number of the update, counted since the image was built. The older form has none.
+pub struct ChangeSet {
+    /// The number of the change, counted since the image was built. The older form has none.
     pub number: Option<u64>,
     /// The cluster file.
     pub bundle: Bundle,
@@ -52,14 +52,14 @@ pub struct Update {
     pub files: BTreeMap<String, Vec<File>>,
 }
 
-impl Update {
-    /// An update that leaves the files of all services as they are.
+impl ChangeSet {
+    /// A change that leaves the files of all services as they are.
     #[must_use]
-    pub fn without_files(number: u64, bundle: &Bundle) -> Update {
-        Update { number: Some(number), bundle: bundle.clone(), files: BTreeMap::new() }
+    pub fn without_files(number: u64, bundle: &Bundle) -> ChangeSet {
+        ChangeSet { number: Some(number), bundle: bundle.clone(), files: BTreeMap::new() }
     }
 
-    /// Seals the update with a cluster key. It may replace the cluster files with these hashes.
+    /// Seals the change with a cluster key. It may replace the cluster files with these hashes.
     ///
     /// # Errors
     /// If it is larger than a node accepts.
@@ -72,35 +72,35 @@ impl Update {
         self.sealed(&SEALED, key, replaces, nonce)
     }
 
-    /// Opens an update that was sealed with one of these keys to replace the cluster file with this
+    /// Opens a change that was sealed with one of these keys to replace the cluster file with this
     /// hash.
     ///
     /// # Errors
     /// Why this node refuses it.
-    pub fn open(sealed: Vec<u8>, keys: &[Key], running: u64) -> Result<Update, Unopened> {
+    pub fn open(sealed: Vec<u8>, keys: &[Key], running: u64) -> Result<ChangeSet, Unopened> {
         if sealed.starts_with(SEALED.magic) {
             return SEALED.open(keys, running, sealed);
         }
-        Ok(Update {
+        Ok(ChangeSet {
             number: None,
             bundle: Bundle::open(&sealed, keys, running)?,
             files: BTreeMap::new(),
         })
     }
 
-    /// Seals the update for nodes whose image has this key and this number ([`files::image`]).
+    /// Seals the change for nodes whose image has this key and this number ([`files::image`]).
     ///
     /// # Errors
-    /// As [`Update::seal`].
+    /// As [`ChangeSet::seal`].
     pub fn keep(&self, key: &Key, image: u64, nonce: [u8; NONCE]) -> Result<Vec<u8>, TooLarge> {
         self.sealed(&KEPT, key, &[image], nonce)
     }
 
-    /// Opens a stored update with the keys and the number of this node's image.
+    /// Opens a stored change with the keys and the number of this node's image.
     ///
     /// # Errors
     /// Why it is not for this image.
-    pub fn kept(sealed: Vec<u8>, keys: &[Key], image: u64) -> Result<Update, Unopened> {
+    pub fn kept(sealed: Vec<u8>, keys: &[Key], image: u64) -> Result<ChangeSet, Unopened> {
         KEPT.open(keys, image, sealed)
     }
 
@@ -116,8 +116,8 @@ impl Update {
     }
 }
 
-/// The key that seals an update for other nodes: normally the cluster key. During a rotation it is
-/// derived from both cluster keys, so the old key alone can neither read nor forge an update.
+/// The key that seals a change for other nodes: normally the cluster key. During a rotation it is
+/// derived from both cluster keys, so the old key alone can neither read nor forge a change.
 ///
 /// # Panics
 /// If `keys` is empty.
@@ -142,7 +142,7 @@ const REPORT: Kind = Kind { magic: b"kodo report 1\0", purpose: b"kodo report", 
 /// Seals a secret for an image, which may be public. Equal inputs give equal bytes.
 ///
 /// # Errors
-/// If it is larger than any update.
+/// If it is larger than any change.
 pub fn seal_secret(key: &Key, text: &str) -> Result<Vec<u8>, TooLarge> {
     let unique = derive(key, &[b"kodo secret nonce", text.as_bytes()].concat());
     SECRET.seal(key, &[0], core::array::from_fn(|at| unique[at]), &text)
@@ -163,7 +163,7 @@ pub fn report_key(key: &Key) -> Key {
 /// Seals a report as the answer to one request.
 ///
 /// # Errors
-/// If it is larger than any update.
+/// If it is larger than any change.
 pub fn seal_report(
     key: &Key,
     request: u64,

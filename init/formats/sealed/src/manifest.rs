@@ -1,4 +1,4 @@
-//! The form of an update that lists the services' files instead of containing them.
+//! The form of a change that lists the services' files instead of containing them.
 //!
 //! The content travels separately, and only where it is missing: see [`super::transfer`].
 
@@ -9,7 +9,7 @@ use serde::{Deserialize, Serialize};
 
 use super::bundle::{Bundle, NONCE, TooLarge, Unopened};
 use super::seal::Kind;
-use super::{LARGEST, Update};
+use super::{ChangeSet, LARGEST};
 use crate::files::Listing;
 use crate::history::History;
 use crate::root::Roots;
@@ -26,19 +26,19 @@ const KEPT_ROOTS: Kind =
 /// A cluster file, and the listings of its services' files.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Manifest {
-    /// The number of the update, counted since the image was built.
+    /// The number of the change, counted since the image was built.
     pub number: u64,
     /// The cluster file.
     pub bundle: Bundle,
-    /// A random key that seals the content of this update's files, in transit and on disk.
+    /// A random key that seals the content of this change's files, in transit and on disk.
     pub key: Key,
     /// The listing of each service that has `files`, by the service's name.
     pub listings: BTreeMap<String, Listing>,
-    /// In an operator's update, the roots that change. In a node's update, all roots that differ
+    /// In an operator's change, the roots that change. In a node's change, all roots that differ
     /// from those of its image.
     #[serde(skip)]
     pub roots: Roots,
-    /// In an operator's update, only when it began. Nodes add the deploys.
+    /// In an operator's change, only when it began. Nodes add the deploys.
     #[serde(skip)]
     pub history: History,
 }
@@ -51,7 +51,7 @@ impl Manifest {
         packed
     }
 
-    /// Opens what [`AnyUpdate::keep`] has sealed for any image.
+    /// Opens what [`AnyChangeSet::keep`] has sealed for any image.
     ///
     /// # Errors
     /// If it has another key or form.
@@ -64,86 +64,90 @@ impl Manifest {
     }
 }
 
-/// An update in either form.
+/// A change in either form.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub enum AnyUpdate {
+pub enum AnyChangeSet {
     /// From or for a release that sends whole directories.
-    Inline(Update),
+    Inline(ChangeSet),
     /// With listings.
     Listed(Manifest),
 }
 
-impl AnyUpdate {
-    /// As [`Update::seal`].
+impl AnyChangeSet {
+    /// As [`ChangeSet::seal`].
     ///
     /// # Errors
     /// If it is larger than a node accepts.
     pub fn seal(&self, key: &Key, old: &[u64], nonce: [u8; NONCE]) -> Result<Vec<u8>, TooLarge> {
         self.bundle().fits()?;
         match self {
-            AnyUpdate::Inline(update) => update.seal(key, old, nonce),
-            AnyUpdate::Listed(manifest) if !manifest.roots.is_empty() => {
+            AnyChangeSet::Inline(update) => update.seal(key, old, nonce),
+            AnyChangeSet::Listed(manifest) if !manifest.roots.is_empty() => {
                 SEALED_ROOTS.seal(key, old, nonce, &(manifest.packed(), &manifest.roots))
             }
-            AnyUpdate::Listed(manifest) => SEALED.seal(key, old, nonce, &manifest.packed()),
+            AnyChangeSet::Listed(manifest) => SEALED.seal(key, old, nonce, &manifest.packed()),
         }
     }
 
-    /// As [`Update::open`].
+    /// As [`ChangeSet::open`].
     ///
     /// # Errors
     /// Why this node refuses it.
-    pub fn open(sealed: Vec<u8>, keys: &[Key], running: u64) -> Result<AnyUpdate, Unopened> {
+    pub fn open(sealed: Vec<u8>, keys: &[Key], running: u64) -> Result<AnyChangeSet, Unopened> {
         if sealed.starts_with(SEALED_ROOTS.magic) {
-            return SEALED_ROOTS.open(keys, running, sealed).map(with_roots).map(AnyUpdate::Listed);
+            return SEALED_ROOTS
+                .open(keys, running, sealed)
+                .map(with_roots)
+                .map(AnyChangeSet::Listed);
         }
         if sealed.starts_with(SEALED.magic) {
-            SEALED.open(keys, running, sealed).map(unpacked).map(AnyUpdate::Listed)
+            SEALED.open(keys, running, sealed).map(unpacked).map(AnyChangeSet::Listed)
         } else {
-            Update::open(sealed, keys, running).map(AnyUpdate::Inline)
+            ChangeSet::open(sealed, keys, running).map(AnyChangeSet::Inline)
         }
     }
 
-    /// As [`Update::kept`].
+    /// As [`ChangeSet::kept`].
     ///
     /// # Errors
     /// Why it is not for this image.
-    pub fn kept(sealed: Vec<u8>, keys: &[Key], image: u64) -> Result<AnyUpdate, Unopened> {
+    pub fn kept(sealed: Vec<u8>, keys: &[Key], image: u64) -> Result<AnyChangeSet, Unopened> {
         if sealed.starts_with(KEPT_ROOTS.magic) {
-            return KEPT_ROOTS.open(keys, image, sealed).map(with_roots).map(AnyUpdate::Listed);
+            return KEPT_ROOTS.open(keys, image, sealed).map(with_roots).map(AnyChangeSet::Listed);
         }
         if sealed.starts_with(KEPT.magic) {
-            KEPT.open(keys, image, sealed).map(unpacked).map(AnyUpdate::Listed)
+            KEPT.open(keys, image, sealed).map(unpacked).map(AnyChangeSet::Listed)
         } else {
-            Update::kept(sealed, keys, image).map(AnyUpdate::Inline)
+            ChangeSet::kept(sealed, keys, image).map(AnyChangeSet::Inline)
         }
     }
 
-    /// As [`Update::keep`]. Uses the inline form where possible, which earlier releases can read.
+    /// As [`ChangeSet::keep`]. Uses the inline form where possible, which earlier releases can
+    /// read.
     ///
     /// # Errors
     /// If it is larger than a node accepts.
     pub fn keep(&self, key: &Key, image: u64, nonce: [u8; NONCE]) -> Result<Vec<u8>, TooLarge> {
         match self {
-            AnyUpdate::Inline(update) => update.keep(key, image, nonce),
-            AnyUpdate::Listed(manifest) if !manifest.roots.is_empty() => {
+            AnyChangeSet::Inline(update) => update.keep(key, image, nonce),
+            AnyChangeSet::Listed(manifest) if !manifest.roots.is_empty() => {
                 KEPT_ROOTS.seal(key, &[image], nonce, &(manifest.packed(), &manifest.roots))
             }
-            AnyUpdate::Listed(Manifest { number, bundle, listings, history, .. })
+            AnyChangeSet::Listed(Manifest { number, bundle, listings, history, .. })
                 if listings.is_empty() && history.services.is_empty() =>
             {
-                Update::without_files(*number, bundle).keep(key, image, nonce)
+                ChangeSet::without_files(*number, bundle).keep(key, image, nonce)
             }
-            AnyUpdate::Listed(manifest) => KEPT.seal(key, &[image], nonce, &manifest.packed()),
+            AnyChangeSet::Listed(manifest) => KEPT.seal(key, &[image], nonce, &manifest.packed()),
         }
     }
 
-    /// The number of the update. The oldest form has none.
+    /// The number of the change. The oldest form has none.
     #[must_use]
     pub fn number(&self) -> Option<u64> {
         match self {
-            AnyUpdate::Inline(update) => update.number,
-            AnyUpdate::Listed(manifest) => Some(manifest.number),
+            AnyChangeSet::Inline(update) => update.number,
+            AnyChangeSet::Listed(manifest) => Some(manifest.number),
         }
     }
 
@@ -151,8 +155,8 @@ impl AnyUpdate {
     #[must_use]
     pub fn bundle(&self) -> &Bundle {
         match self {
-            AnyUpdate::Inline(update) => &update.bundle,
-            AnyUpdate::Listed(manifest) => &manifest.bundle,
+            AnyChangeSet::Inline(update) => &update.bundle,
+            AnyChangeSet::Listed(manifest) => &manifest.bundle,
         }
     }
 
@@ -160,8 +164,10 @@ impl AnyUpdate {
     #[must_use]
     pub fn listing(&self, service: &str) -> Option<Listing> {
         match self {
-            AnyUpdate::Inline(update) => update.files.get(service).map(|files| Listing::of(files)),
-            AnyUpdate::Listed(manifest) => manifest.listings.get(service).cloned(),
+            AnyChangeSet::Inline(update) => {
+                update.files.get(service).map(|files| Listing::of(files))
+            }
+            AnyChangeSet::Listed(manifest) => manifest.listings.get(service).cloned(),
         }
     }
 }

@@ -1,6 +1,6 @@
-//! A service's root file system, as an image and an update describe it.
+//! A service's root file system, as an image and a change describe it.
 //!
-//! An update has only a [`Root`]. The list of its [`Item`]s, the index, travels as a file like any
+//! A change has only a [`Root`]. The list of its [`Item`]s, the index, travels as a file like any
 //! other.
 
 use std::collections::BTreeMap;

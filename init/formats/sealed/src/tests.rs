@@ -1,7 +1,7 @@
 //! Whoever lacks the key can neither read a sealed form nor make one that a node opens.
 
 use super::*;
-use crate::manifest::{AnyUpdate, Manifest};
+use crate::manifest::{AnyChangeSet, Manifest};
 
 const CONTENT: &str = "a password of the database";
 
@@ -25,7 +25,7 @@ fn updates_need_the_key() {
         tokens: None,
         others: BTreeMap::new(),
     };
-    let inline = Update::without_files(1, &bundle);
+    let inline = ChangeSet::without_files(1, &bundle);
     let manifest = Manifest {
         number: 1,
         bundle,
@@ -34,14 +34,14 @@ fn updates_need_the_key() {
         roots: BTreeMap::new(),
         history: Default::default(),
     };
-    for update in [AnyUpdate::Inline(inline), AnyUpdate::Listed(manifest)] {
+    for update in [AnyChangeSet::Inline(inline), AnyChangeSet::Listed(manifest)] {
         needs_the_key(
             |key| update.seal(key, &[7], [0; NONCE]),
-            |sealed, key| AnyUpdate::open(sealed, &[key], 7).is_ok(),
+            |sealed, key| AnyChangeSet::open(sealed, &[key], 7).is_ok(),
         );
         needs_the_key(
             |key| update.keep(key, 7, [0; NONCE]),
-            |sealed, key| AnyUpdate::kept(sealed, &[key], 7).is_ok(),
+            |sealed, key| AnyChangeSet::kept(sealed, &[key], 7).is_ok(),
         );
     }
 }

@@ -58,7 +58,7 @@ pub enum Message {
     Try(String),
     /// The state of a trial.
     Trial(Trial),
-    /// Drops the offered update, and restores files that are on trial. Answered by itself.
+    /// Drops the offered change, and restores files that are on trial. Answered by itself.
     Cancel,
     /// Asks what the check command of a service that has passed has printed. Answered by `Notes`,
     /// since 0.6.0.
@@ -84,7 +84,7 @@ pub enum Trial {
 }
 
 impl Message {
-    /// Seals the message with the key of an update.
+    /// Seals the message with the key of a change.
     ///
     /// # Errors
     /// If it has more than a piece.
@@ -92,7 +92,7 @@ impl Message {
         SEALED.seal(key, &[0], nonce, self)
     }
 
-    /// Opens a message; `None` if it is damaged or belongs to another update.
+    /// Opens a message; `None` if it is damaged or belongs to another change.
     #[must_use]
     pub fn open(sealed: Vec<u8>, key: &Key) -> Option<Message> {
         SEALED.open(core::slice::from_ref(key), 0, sealed).ok()

@@ -29,7 +29,7 @@ use crate::{Result, now};
 
 /// Bytes of an answer, and the time for it.
 const ANSWER: usize = 256 << 10;
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// The time for a connection to one address.
 const CONNECT: Duration = Duration::from_secs(5);
 /// The time for the authority to verify the names, and again to issue the certificate.
@@ -227,7 +227,7 @@ impl HttpClient for Client {
     ) -> Pin<Box<dyn Future<Output = std::result::Result<BytesResponse, instant_acme::Error>> + Send>>
     {
         let host = request.uri().authority().map(ToString::to_string).unwrap_or_default();
-        let sent = tokio::time::timeout(PATIENCE, self.clone().send(request));
+        let sent = tokio::time::timeout(TIMEOUT, self.clone().send(request));
         Box::pin(async move {
             sent.await.unwrap_or(Err("no answer in time".into())).map_err(|why| {
                 instant_acme::Error::Other(format!("the authority at {host}: {why}").into())

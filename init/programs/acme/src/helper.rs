@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use kodo_api::AcmeCertificate;
 use kodo_processes::channel::{Channel, DATAGRAM, memory};
-use kodo_processes::proxy::{ToAcme, Wish};
+use kodo_processes::proxy::{Desired, ToAcme};
 use kodo_settings::acme::Wanted;
 use kodo_transport::tls::Validity;
 use x509_parser::pem::parse_x509_pem;
@@ -16,8 +16,8 @@ use crate::{Known, Node, Result, now};
 /// Interval at which the report follows the clock.
 const REPORT: Duration = Duration::from_secs(60);
 
-/// Handles the helper's messages, and sends it a new [`Wish`] whenever that changes. Runs until the
-/// channel fails. Nothing is sent before the helper's first message, which has the state of the
+/// Handles the helper's messages, and sends it a new [`Desired`] whenever that changes. Runs until
+/// the channel fails. Nothing is sent before the helper's first message, which has the state of the
 /// previous ACME process.
 pub(crate) async fn talk(node: Arc<Node>, helper: Channel) -> Result<()> {
     let mut buffer = vec![0; DATAGRAM];
@@ -31,11 +31,11 @@ pub(crate) async fn talk(node: Arc<Node>, helper: Channel) -> Result<()> {
             _ = tokio::time::timeout(REPORT, changes.changed()), if sent.is_some() => {}
         }
         let known = changes.borrow_and_update().clone();
-        let wish = wish(&node, &known);
-        if sent.as_ref() != Some(&wish) {
-            helper.send_with(&[0], &memory::encode(&wish)?).await?;
-            node.change(|known| known.wishes += 1);
-            sent = Some(wish);
+        let desired = desired(&node, &known);
+        if sent.as_ref() != Some(&desired) {
+            helper.send_with(&[0], &memory::encode(&desired)?).await?;
+            node.change(|known| known.revision += 1);
+            sent = Some(desired);
         }
     }
 }
@@ -58,13 +58,13 @@ fn handle_message(node: &Node, message: Option<ToAcme>) {
 }
 
 /// What the helper is to store, install in HAProxy and report, given the current state.
-fn wish(node: &Node, known: &Known) -> Wish {
+fn desired(node: &Node, known: &Known) -> Desired {
     let issued = known
         .state
         .records
         .iter()
         .filter_map(|(proxy, record)| Some((proxy.clone(), record.issued.clone()?.pem)));
-    Wish {
+    Desired {
         // An empty state must not replace a stored one whose key comes with a later cluster file.
         state: if known.state == State::default() {
             Vec::new()

@@ -34,7 +34,7 @@ type Result<T> = std::result::Result<T, Box<dyn std::error::Error + Send + Sync>
 const LOOK: Duration = Duration::from_secs(5);
 /// How long an order waits for another node, the disk or HAProxy. None of them may prevent a
 /// renewal.
-const PATIENCE: Duration = Duration::from_secs(40);
+const TIMEOUT: Duration = Duration::from_secs(40);
 
 /// The time of day in seconds since 1970.
 fn now() -> i64 {
@@ -50,7 +50,7 @@ struct Known {
     /// Of the account, from the beginning of an order until one has succeeded.
     thumbprint: String,
     /// The number of wishes sent to the helper.
-    wishes: u64,
+    revision: u64,
 }
 
 /// What all tasks share.
@@ -158,11 +158,13 @@ impl Node {
         if let Some(key) = new_key {
             self.change(|known| known.state.replace_account(key));
         }
-        let before = self.known.borrow().wishes;
+        let before = self.known.borrow().revision;
         self.change(|known| account.key_thumbprint().clone_into(&mut known.thumbprint));
         self.change_record(wanted, |record, subject| record.begin(now(), subject));
-        self.wait_until(PATIENCE, |known| {
-            known.wishes > before && known.facts.fulfilled == known.wishes && self.is_shared(known)
+        self.wait_until(TIMEOUT, |known| {
+            known.revision > before
+                && known.facts.fulfilled == known.revision
+                && self.is_shared(known)
         })
         .await;
         let record = state.record(&wanted.proxy);
@@ -186,7 +188,7 @@ async fn renew(node: Arc<Node>) -> Result<()> {
     loop {
         node.wait_until(LOOK, |known| node.due_certificate(known).is_some()).await;
         // Another node may have the certificate, or know of a wait.
-        node.wait_until(PATIENCE, |known| {
+        node.wait_until(TIMEOUT, |known| {
             node.is_shared(known) || node.due_certificate(known).is_none()
         })
         .await;

@@ -13,7 +13,7 @@ use tokio::time::timeout;
 use crate::state::State;
 use crate::{Node, Result};
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The wait after a failed exchange, and after one that succeeded.
 const RETRY: Duration = Duration::from_secs(2);
 const REFRESH: Duration = Duration::from_secs(60);
@@ -51,7 +51,7 @@ pub(crate) async fn serve(node: Arc<Node>) -> Result<()> {
             .find(|(_, addresses)| addresses.contains(&from.ip().to_canonical()))
         {
             // After a failure, the other node tries again.
-            let _ = timeout(PATIENCE, async {
+            let _ = timeout(TIMEOUT, async {
                 receive(&node, peer, &mut stream).await?;
                 send(&node, &mut stream).await
             })
@@ -74,7 +74,7 @@ pub(crate) async fn follow(
                 send(&node, &mut stream).await?;
                 receive(&node, &peer, &mut stream).await
             };
-            let has_failed = !matches!(timeout(PATIENCE, exchange).await, Ok(Ok(())));
+            let has_failed = !matches!(timeout(TIMEOUT, exchange).await, Ok(Ok(())));
             tokio::time::sleep(RETRY).await;
             if has_failed {
                 break;

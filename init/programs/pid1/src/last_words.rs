@@ -7,7 +7,7 @@ use std::sync::OnceLock;
 
 use kodo_engine::surface::Fatal;
 use kodo_node::ResetCause;
-use kodo_sys::kmsg::{Kmsg, Loud};
+use kodo_sys::kmsg::{Kmsg, Severity};
 
 static KMSG: OnceLock<Kmsg> = OnceLock::new();
 
@@ -22,23 +22,27 @@ pub(crate) fn prepare() {
         let text = info.payload_as_str().unwrap_or("a panic without a message");
         match info.location() {
             Some(place) => {
-                say(format_args!("PID 1 panicked at {}:{}: {text}", place.file(), place.line()));
+                write_line(format_args!(
+                    "PID 1 panicked at {}:{}: {text}",
+                    place.file(),
+                    place.line()
+                ));
             }
-            None => say(format_args!("PID 1 panicked: {text}")),
+            None => write_line(format_args!("PID 1 panicked: {text}")),
         }
     }));
 }
 
 /// Writes one line to the console and the kernel's ring, in any state of this node.
-pub(crate) fn say(text: core::fmt::Arguments<'_>) {
+pub(crate) fn write_line(text: core::fmt::Arguments<'_>) {
     if let Some(kmsg) = KMSG.get() {
-        kmsg.write(Loud::Critical, text);
+        kmsg.write(Severity::Critical, text);
     }
 }
 
 /// Writes the reason and resets the machine at once.
 pub(crate) fn reset(fatal: Fatal) -> ! {
-    say(format_args!("reset: reason {}: {}", fatal as u8, ResetCause::Fatal(fatal)));
+    write_line(format_args!("reset: reason {}: {}", fatal as u8, ResetCause::Fatal(fatal)));
     // Both return only if they failed. Then the watchdog resets the machine, as nobody feeds it.
     let _ = kodo_sys::machine::reset_at_once();
     let _ = kodo_sys::machine::reset();
@@ -51,9 +55,9 @@ pub(crate) fn reset(fatal: Fatal) -> ! {
 /// available on the network.
 pub(crate) fn give_up(text: &str) -> ! {
     for line in text.lines() {
-        say(format_args!("{line}"));
+        write_line(format_args!("{line}"));
     }
-    say(format_args!("this node cannot run; it reboots in 30 seconds"));
+    write_line(format_args!("this node cannot run; it reboots in 30 seconds"));
     kodo_sys::clock::sleep(std::time::Duration::from_secs(30));
     let _ = kodo_sys::machine::reset();
     std::process::abort()

@@ -48,7 +48,7 @@ pub(crate) use self::processes::Processes;
 use self::services::Services;
 use self::storage::Storage;
 
-/// Token of this process's own requests. The admin child uses smaller ones.
+/// Token of this process's own requests. The admin process uses smaller ones.
 const OWN_TOKEN: Token = Token(u32::MAX);
 /// Interval of the checks that no event causes.
 const CHECKS: Duration = Duration::from_secs(1);

@@ -30,7 +30,7 @@ use kodo_sys::Result;
 use kodo_sys::conntrack::Table;
 
 /// The longest silence of another node, or of the kernel. Walking a large table takes seconds.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// Interval of messages when nothing changes.
 const QUIET: Duration = Duration::from_secs(2);
 
@@ -164,14 +164,14 @@ impl Shared {
 
     fn secure(&self, stream: &TcpStream, side: Side) -> Result<Channel> {
         let channel = Channel::open(stream.try_clone()?, side, &self.setup.secrets)?;
-        stream.set_read_timeout(Some(PATIENCE)).map(|()| channel)
+        stream.set_read_timeout(Some(TIMEOUT)).map(|()| channel)
     }
 }
 
 /// Keeps the kernel's walks of the table short.
 pub(crate) fn add_spacers() -> Result<()> {
     let count = Sizes::of_this_machine().conntrack_entries() / SPACING;
-    Table::open(PATIENCE)?.add_spacers(count.try_into().unwrap_or(u16::MAX), 10 * DAY)
+    Table::open(TIMEOUT)?.add_spacers(count.try_into().unwrap_or(u16::MAX), 10 * DAY)
 }
 
 pub(crate) fn run(pid1: Link) -> Result<()> {

@@ -1,4 +1,4 @@
-//! The console child, which shows log and status in front of the machine.
+//! The console process, which shows log and status in front of the machine.
 //!
 //! It writes the log to the console (descriptor 1, usually a serial line), and the status panel to
 //! the first virtual terminal (descriptor 0, if there is a display). Both may be slow or block for

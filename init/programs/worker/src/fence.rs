@@ -1,9 +1,9 @@
-//! The fence child: switches other nodes off, and on again, through their management controllers,
+//! The fence process: switches other nodes off, and on again, through their management controllers,
 //! and checks in time whether it could.
 //!
 //! Owns when the controllers are asked; [`kodo_fence`] talks to them. Their answers are outside
 //! input, so this process is unprivileged. It knows the passwords of the controllers, but no
-//! cluster key. Each order has a thread of its own, because a controller may take its whole
+//! cluster key. Each command has a thread of its own, because a controller may take its whole
 //! timeout.
 
 use std::sync::Arc;
@@ -12,7 +12,7 @@ use std::thread;
 use std::time::Duration;
 
 use kodo_engine::NodeId;
-use kodo_fence::levels::{self, Order, Step};
+use kodo_fence::levels::{self, PowerCommand, Step};
 use kodo_fence::{Device, Error, Permission, Power};
 use kodo_processes::channel::Link;
 use kodo_processes::fence::{FencedNode, FromFence, ToFence};
@@ -57,8 +57,8 @@ fn serve(link: Link, interval: Duration) -> Outcome {
         for done in ended.try_iter() {
             under_way.retain(|other| *other != done);
         }
-        // The engine asks again when an answer takes long. A second order could hit a machine that
-        // the first one has switched on again.
+        // The engine asks again when an answer takes long. A second command could hit a machine
+        // that the first one has switched on again.
         if under_way.contains(&request) {
             continue;
         }
@@ -77,10 +77,10 @@ fn serve(link: Link, interval: Duration) -> Outcome {
 
 /// Powers a node off, reports the result to PID 1, and after a success powers the node on again.
 fn power_cycle(nodes: &Nodes, node: NodeId, answers: &Channel) {
-    let result = carry_out(nodes, node, Order::Off);
+    let result = carry_out(nodes, node, PowerCommand::Off);
     let is_off = result.is_ok();
     send_answer(answers, &FromFence::Off(node, result));
-    if is_off && let Err(why) = carry_out(nodes, node, Order::On) {
+    if is_off && let Err(why) = carry_out(nodes, node, PowerCommand::On) {
         send_answer(answers, &FromFence::StaysOff(node, why));
     }
 }
@@ -105,7 +105,7 @@ fn send_answer(answers: &Channel, message: &FromFence) {
 }
 
 /// Powers a node off or on. The error has the failure of each BMC.
-fn carry_out(nodes: &Nodes, node: NodeId, order: Order) -> Result<(), String> {
+fn carry_out(nodes: &Nodes, node: NodeId, order: PowerCommand) -> Result<(), String> {
     let devices = devices(nodes, node);
     let mut failed = Vec::new();
     if levels::carry_out(devices, order, |steps| failed.extend(failures(steps))) {

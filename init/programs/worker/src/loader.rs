@@ -90,7 +90,7 @@ fn load(machine: &Machine, pid1: &mut Link) -> Outcome {
 }
 
 /// Builds the boot settings of the node at `position`. Also returns the shared memory with the
-/// running cluster file, which PID 1 keeps for the reader of the next update. The node can boot
+/// running cluster file, which PID 1 keeps for the reader of the next change. The node can boot
 /// even if that second part is an error.
 pub fn settings(
     bundle: Bundle,

@@ -1,6 +1,6 @@
-//! The reader: turns a sealed update into this node's configuration.
+//! The reader: turns a sealed change into this node's configuration.
 //!
-//! It opens the update with the keys of the running cluster file, checks the new file by the rules
+//! It opens the change with the keys of the running cluster file, checks the new file by the rules
 //! of every cluster file, compares it with the running one, assigns ids to its services and VIPs,
 //! and sends the result to PID 1. No other process of a running node parses such a file. The reader
 //! knows cluster keys, so nobody outside can talk to it. It has no privileges, files or network,
@@ -15,14 +15,14 @@ pub(crate) mod versions;
 use std::os::fd::{AsFd as _, OwnedFd};
 
 use kodo_api::{self as api, Cost};
-use kodo_config::{Bundle, Change, Cluster, Diagnostic, Severity, Takes, Update};
+use kodo_config::{Bundle, Change, ChangeCost, ChangeSet, Cluster, Diagnostic, Severity};
 use kodo_engine::Key;
 use kodo_processes::admin::{ActiveConfiguration, FILE_TEXT};
 use kodo_processes::channel::memory::{content, share};
 use kodo_processes::channel::{DATAGRAM, Link};
 use kodo_processes::reader::{FromReader, Part, Read, Source, ToReader};
 use kodo_sealed::bundle::Unopened;
-use kodo_sealed::manifest::{AnyUpdate, Manifest};
+use kodo_sealed::manifest::{AnyChangeSet, Manifest};
 use kodo_sys::machine::random;
 use serde::{Deserialize, Serialize};
 
@@ -42,7 +42,7 @@ const _: () = assert!(
     "what operators may send can be read"
 );
 
-/// Reads one update, answers PID 1, and ends.
+/// Reads one change, answers PID 1, and ends.
 pub(crate) fn run(mut link: Link) -> Outcome {
     answer(&mut link)
 }
@@ -58,7 +58,7 @@ pub(crate) struct Running {
     pub(crate) starts: Starts,
     pub(crate) versions: Versions,
     pub(crate) deploys: Deploys,
-    /// Empty until an update is active.
+    /// Empty until a change is active.
     pub(crate) certificates: replaced::Certificates,
 }
 
@@ -68,17 +68,17 @@ struct Known {
     image: Running,
     running: Running,
     active: ActiveConfiguration,
-    /// The name of the update's sender.
+    /// The name of the change's sender.
     by: String,
 }
 
-/// The result of reading an update.
+/// The result of reading a change.
 #[derive(Debug)]
 struct Made {
     services: Vec<Delivery>,
     read: Read,
     keeps: Running,
-    update: AnyUpdate,
+    update: AnyChangeSet,
     /// It was made for another image, and only its history is used. It stays on the disk as it is,
     /// for a rollback to that image.
     is_only_history: bool,
@@ -86,7 +86,7 @@ struct Made {
 }
 
 /// Serves one request on `link`: receives the image's configuration, the running one and a sealed
-/// update, and answers with the new configuration or the reason for refusing it. An update from an
+/// change, and answers with the new configuration or the reason for refusing it. A change from an
 /// image is only compared with the running configuration.
 pub fn answer(link: &mut Link) -> Outcome {
     let image = match link.receive() {
@@ -100,7 +100,7 @@ pub fn answer(link: &mut Link) -> Outcome {
         other => return Err(format!("no running file came, but {other:?}").into()),
     };
     let (source, sealed) = match link.receive() {
-        Ok(Some((ToReader::Update(source), Some(memory)))) => (source, memory),
+        Ok(Some((ToReader::ChangeSet(source), Some(memory)))) => (source, memory),
         other => return Err(format!("no file came, but {other:?}").into()),
     };
     let sealed = content(sealed, kodo_sealed::LARGEST)?;
@@ -137,23 +137,23 @@ fn running(memory: OwnedFd) -> Outcome<Running> {
     Ok(kodo_processes::channel::decode(&content(memory, MOST)?).map_err(std::io::Error::from)?)
 }
 
-/// Makes the parts of an update for other processes and nodes. Sends them one after the other,
+/// Makes the parts of a change for other processes and nodes. Sends them one after the other,
 /// because files take much memory.
 fn parts(known: &Known, made: &Made, send: &mut dyn FnMut(Part, Vec<u8>) -> Outcome) -> Outcome {
     let Made { read, update, services, is_only_history, .. } = made;
     let image = &known.image.config.engine.keys;
-    let seal = |update: &AnyUpdate, key: &Key| -> Outcome<Vec<u8>> {
+    let seal = |update: &AnyChangeSet, key: &Key| -> Outcome<Vec<u8>> {
         Ok(update.keep(key, known.active.image, random()?).map_err(|why| why.to_string())?)
     };
     let keeps_state = read.config.engine.keeps_state;
     if (keeps_state || !services.is_empty()) && !is_only_history {
         let for_disk = |update| if keeps_state { seal(update, &image[0]) } else { Ok(Vec::new()) };
-        // With a lower number, so that the node fetches the whole update from another node.
+        // With a lower number, so that the node fetches the whole change from another node.
         let number = read.active.number.saturating_sub(1);
-        let without_files = AnyUpdate::Inline(Update::without_files(number, update.bundle()));
+        let without_files = AnyChangeSet::Inline(ChangeSet::without_files(number, update.bundle()));
         let (key, inline) = match update {
-            AnyUpdate::Listed(manifest) => (manifest.key.clone(), Vec::new()),
-            AnyUpdate::Inline(update) => {
+            AnyChangeSet::Listed(manifest) => (manifest.key.clone(), Vec::new()),
+            AnyChangeSet::Inline(update) => {
                 (Key(random()?), update.files.values().flatten().cloned().collect())
             }
         };
@@ -161,7 +161,7 @@ fn parts(known: &Known, made: &Made, send: &mut dyn FnMut(Part, Vec<u8>) -> Outc
             key,
             began_at: made.began_at,
             services: services.clone(),
-            listed: matches!(update, AnyUpdate::Listed(_)),
+            listed: matches!(update, AnyChangeSet::Listed(_)),
             inline,
             sealed: for_disk(update)?,
             sealed_without_files: for_disk(&without_files)?,
@@ -171,7 +171,7 @@ fn parts(known: &Known, made: &Made, send: &mut dyn FnMut(Part, Vec<u8>) -> Outc
     send(Part::Nodes, seal(update, &peer_key(image, &read.config.engine.keys))?)
 }
 
-/// Derives the key that seals updates between nodes of one image. It comes from the `image` keys if
+/// Derives the key that seals changes between nodes of one image. It comes from the `image` keys if
 /// they include all `accepted` keys, so that a node that has just booted can derive it too.
 /// Otherwise it comes from the `accepted` keys.
 fn peer_key(image: &[Key], accepted: &[Key]) -> Key {
@@ -179,8 +179,8 @@ fn peer_key(image: &[Key], accepted: &[Key]) -> Key {
     kodo_sealed::peer_key(if has_all { image } else { accepted })
 }
 
-/// Opens a sealed update with the keys for its `source`, validates it, and builds this node's new
-/// configuration. The error is the reason for refusing the update.
+/// Opens a sealed change with the keys for its `source`, validates it, and builds this node's new
+/// configuration. The error is the reason for refusing the change.
 fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     let Known { node, image, running, active, .. } = known;
     let originals = &image.versions;
@@ -188,7 +188,7 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     let booted = Cluster::of_bundle(&image.bundle, NAME).map_err(|items| error_text(&items))?;
     let image = &image.config.engine.keys;
     let (mut update, is_only_history) = match source {
-        Source::Operator => (AnyUpdate::open(sealed, &old.keys, old.file_hash())?, false),
+        Source::Operator => (AnyChangeSet::open(sealed, &old.keys, old.file_hash())?, false),
         Source::Image => return Err("an image's configuration is only compared".into()),
         Source::Disk => kept(known, sealed, image).ok_or(
             "it was applied to another image, which is normal after an update or a rollback",
@@ -201,17 +201,16 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
         }
     };
     let number = update.number().unwrap_or(active.number + 1);
-    // A command may repeat its own update.
-    let is_other =
-        matches!(&update, AnyUpdate::Listed(own) if Some(&own.key) != running.deploys.key.as_ref());
+    // A command may repeat its own change.
+    let is_other = matches!(&update, AnyChangeSet::Listed(own) if Some(&own.key) != running.deploys.key.as_ref());
     if source == Source::Operator
         && (number < active.number || (number == active.number && is_other))
     {
         return Err("another `kodo apply` has finished since this one began: check that your files are the newest, and repeat the command".into());
     } else if number < active.number {
-        return Err("a newer update is active on this node".into());
+        return Err("a newer change is active on this node".into());
     }
-    if let AnyUpdate::Inline(update) = &mut update {
+    if let AnyChangeSet::Inline(update) = &mut update {
         update.number = Some(number);
     }
     let new = Cluster::of_bundle(update.bundle(), NAME).map_err(|items| error_text(&items))?;
@@ -231,8 +230,8 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     let versions =
         running.versions.after(originals, (&mut update, source), (&old, &new), &files)?;
     let began_at = match &mut update {
-        AnyUpdate::Listed(manifest) => std::mem::take(&mut manifest.history.began_at),
-        AnyUpdate::Inline(_) => 0,
+        AnyChangeSet::Listed(manifest) => std::mem::take(&mut manifest.history.began_at),
+        AnyChangeSet::Inline(_) => 0,
     };
     let deploys = match source {
         Source::Operator => Deploys::applied(known, &mut update, &versions, &changes, began_at),
@@ -296,19 +295,19 @@ fn read(known: &Known, sealed: Vec<u8>, source: Source) -> Outcome<Made> {
     Ok(Made { services, read, keeps, update, is_only_history, began_at })
 }
 
-/// Opens an update that a node has kept. Of one for another image or with a lower number, only the
+/// Opens a change that a node has kept. Of one for another image or with a lower number, only the
 /// history and the versions that are newer than this node's are used. Also returns whether that is
 /// the history alone.
-fn kept(known: &Known, sealed: Vec<u8>, keys: &[Key]) -> Option<(AnyUpdate, bool)> {
-    match AnyUpdate::kept(sealed.clone(), keys, known.active.image) {
+fn kept(known: &Known, sealed: Vec<u8>, keys: &[Key]) -> Option<(AnyChangeSet, bool)> {
+    match AnyChangeSet::kept(sealed.clone(), keys, known.active.image) {
         Err(Unopened::Replaces) => {
             let foreign = Manifest::kept_for_any_image(sealed, keys).ok()?;
             let (own, has_newer) = history::merge(known, foreign)?;
-            Some((AnyUpdate::Listed(own), !has_newer))
+            Some((AnyChangeSet::Listed(own), !has_newer))
         }
-        Ok(AnyUpdate::Listed(older)) if older.number < known.active.number => {
+        Ok(AnyChangeSet::Listed(older)) if older.number < known.active.number => {
             let merged = history::merge(known, older.clone()).filter(|(_, has_newer)| *has_newer);
-            Some((AnyUpdate::Listed(merged.map_or(older, |(own, _)| own)), false))
+            Some((AnyChangeSet::Listed(merged.map_or(older, |(own, _)| own)), false))
         }
         opened => Some((opened.ok()?, false)),
     }
@@ -334,9 +333,9 @@ fn settings<'a>(
             name: place.name.clone(),
             key: place.keys.join("."),
             cost: match takes {
-                Takes::Nothing => Cost::Nothing,
-                Takes::Deploy | Takes::Restart => Cost::Restart,
-                Takes::Images => Cost::Images,
+                ChangeCost::Nothing => Cost::Nothing,
+                ChangeCost::Deploy | ChangeCost::Restart => Cost::Restart,
+                ChangeCost::Images => Cost::Images,
             },
         })
         .collect();

@@ -10,7 +10,7 @@ use crate::Outcome;
 /// Tells the built-in web service its role, over the inherited channel.
 pub(crate) fn web_role(arguments: &[String]) -> Outcome {
     let word = arguments.first().map_or("", String::as_str);
-    let role = web::role::InstanceRole::of(word).ok_or_else(|| format!("{word} is no role"))?;
+    let role = web::role::InstanceRole::of(word).ok_or_else(|| format!("{word} is not a role"))?;
     let channel = kodo_sys::process::inherited(CHANNEL)?;
     web::role::send_role(channel, role).map_err(|error| format!("not taken: {error}"))?;
     Ok(())

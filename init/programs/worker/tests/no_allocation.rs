@@ -1,6 +1,6 @@
 //! The decision path allocates nothing: two nodes live through boot, service, an
-//! operator's orderes that go to disk, noise, the death of one and its return, and not one call of
-//! `handle`, `poll` or `poll_deadline` asks for memory.
+//! operator's commandes that go to disk, noise, the death of one and its return, and not one call
+//! of `handle`, `poll` or `poll_deadline` asks for memory.
 
 use std::time::Duration;
 

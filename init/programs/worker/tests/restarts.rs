@@ -7,7 +7,7 @@ use kodo_engine::surface::Command;
 use kodo_engine::{GroupId, NodeId};
 use kodo_node::Node;
 use kodo_node::io::{Action, Exit, Input, ServiceId};
-use kodo_node::trial::{Check, Fault, News, Run, Subject, Task};
+use kodo_node::trial::{Check, Fault, Run, Subject, Task, TrialInput};
 
 const WEB: ServiceId = ServiceId(0);
 const LONG: Duration = Duration::from_secs(30);
@@ -43,16 +43,16 @@ fn verdict(world: &mut World) -> Option<Result<bool, Option<Fault>>> {
     while let Some(task) = world.tasks.pop() {
         match task {
             Task::Check(token, _) => {
-                world.give(0, Input::Trial(News::Checked(token, Check::Absent)));
+                world.give(0, Input::Trial(TrialInput::Checked(token, Check::Absent)));
             }
-            Task::Apply(token, _) => world.give(0, Input::Trial(News::Done(token, true))),
+            Task::Apply(token, _) => world.give(0, Input::Trial(TrialInput::Done(token, true))),
             Task::Pass(_, was_tried) => {
                 verdict = Some(Ok(was_tried));
-                world.give(0, Input::Trial(News::Activated));
+                world.give(0, Input::Trial(TrialInput::Activated));
             }
             Task::Undo(token, fault) => {
                 verdict = Some(Err(fault.map(|(_, fault)| fault)));
-                world.give(0, Input::Trial(News::Done(token, true)));
+                world.give(0, Input::Trial(TrialInput::Done(token, true)));
             }
         }
     }
@@ -60,7 +60,7 @@ fn verdict(world: &mut World) -> Option<Result<bool, Option<Fault>>> {
 }
 
 fn try_web(world: &mut World) -> Option<Result<bool, Option<Fault>>> {
-    world.give(0, Input::Trial(News::Try(VERSION)));
+    world.give(0, Input::Trial(TrialInput::Try(VERSION)));
     verdict(world)
 }
 
@@ -166,7 +166,7 @@ fn instances_of_a_clone_restart_in_turn_and_not_for_a_cancelled_trial() {
     );
     try_web(world);
     world.run(Duration::from_secs(1));
-    world.give(0, Input::Trial(News::Cancel));
+    world.give(0, Input::Trial(TrialInput::Cancel));
     verdict(world);
     assert_eq!(acts(world, LONG), "");
     assert!(node(world, 0).outdate(WEB) && node(world, 1).outdate(WEB));

@@ -20,7 +20,7 @@ use crate::lock::lock;
 use crate::node::Node;
 use crate::stores::journal::Journal;
 use crate::stores::load::Histories;
-use crate::stores::peers::Heard;
+use crate::stores::peers::PeerStates;
 use crate::stores::reports::Reports;
 use crate::{AdminConfig, haproxy, limits};
 
@@ -30,7 +30,7 @@ pub(crate) struct App {
     pub(crate) node: Arc<Node>,
     pub(crate) events: Arc<Events>,
     /// Answers of the other nodes.
-    pub(crate) heard: Heard,
+    pub(crate) heard: PeerStates,
     /// The last challenge of each other node; `None` if its release has none.
     pub(crate) challenges: Mutex<BTreeMap<SocketAddr, Option<String>>>,
     /// One permit for each byte that large bodies may still take.
@@ -54,7 +54,7 @@ impl App {
         let app = App {
             settings: Mutex::default(),
             events: Arc::new(Events::new(Arc::clone(&node))),
-            heard: Heard::default(),
+            heard: PeerStates::default(),
             challenges: Mutex::default(),
             body_room: Arc::new(Semaphore::new(limits::BODIES)),
             journal: Mutex::new(Journal::new(&config)),
@@ -120,30 +120,30 @@ impl App {
         let mut status = self.bare_status().await?;
         let config = self.config();
         self.heard.add_releases(&mut status, &config.release);
-        let told = self.node.told().clone();
+        let facts = self.node.facts().clone();
 
-        if let Some(active) = told.active {
+        if let Some(active) = facts.active {
             self.heard.complete(&mut status, active);
         }
         if let Some(own) = status.nodes.iter_mut().find(|node| node.name == status.node) {
-            own.degraded_bonds = told.bonds;
+            own.degraded_bonds = facts.bonds;
         }
-        status.image = told.slots;
-        status.devices = told.devices;
-        status.acme = told.acme;
-        status.filter = told.filter.summary.clone();
-        status.forwarded = told.forwarded;
-        status.bgp = told.bgp;
-        status.bgp_trial = told.bgp_trial;
-        status.jobs = told.jobs;
-        told.balancing.complete(&mut status);
-        let synchronized = told
+        status.image = facts.slots;
+        status.devices = facts.devices;
+        status.acme = facts.acme;
+        status.filter = facts.filter.summary.clone();
+        status.forwarded = facts.forwarded;
+        status.bgp = facts.bgp;
+        status.bgp_trial = facts.bgp_trial;
+        status.jobs = facts.jobs;
+        facts.balancing.complete(&mut status);
+        let synchronized = facts
             .synchronized_at
             .is_some_and(|at| kodo_sys::clock::boottime() < at + limits::SYNCHRONIZED);
         status.clock = Some(Clock {
             time_ms: now_ms(),
             synchronized: config.ntp.then_some(synchronized),
-            problem: told.clock_problem.filter(|_| config.ntp),
+            problem: facts.clock_problem.filter(|_| config.ntp),
         });
         let validity = self.tls().map(|tls| tls.validity);
         status.certificate_days = validity.map(Validity::days_left);

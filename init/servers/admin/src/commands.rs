@@ -1,7 +1,7 @@
 //! Translates operators' commands into requests to PID 1.
 
 use kodo_api as api;
-use kodo_api::{ErrorCode, Order};
+use kodo_api::{ErrorCode, OperatorCommand};
 use kodo_engine::surface::{Command, Refusal};
 use kodo_engine::{GroupId, NodeId};
 use kodo_node::io::{Refused, Reply, Request as Ask};
@@ -13,43 +13,47 @@ use crate::app::App;
 use crate::http::reply::{Answer, Failure, Json, done};
 
 impl App {
-    pub(crate) async fn obey(&self, order: Order, operator: Name) -> Answer<api::Done> {
+    pub(crate) async fn execute_command(
+        &self,
+        order: OperatorCommand,
+        operator: Name,
+    ) -> Answer<api::Done> {
         let command = match order {
-            Order::Standby { node, on } => Command::Standby(self.node_id(&node)?, on),
-            Order::Move { group, node, once } => {
+            OperatorCommand::Standby { node, on } => Command::Standby(self.node_id(&node)?, on),
+            OperatorCommand::Move { group, node, once } => {
                 Command::Move(self.group_id(&group)?, self.node_id(&node)?, once)
             }
-            Order::Maintenance { on } => Command::Maintenance(on),
-            Order::Manage { group, on } => Command::Manage(self.group_id(&group)?, on),
-            Order::Cleanup { group } => Command::Cleanup(self.group_id(&group)?),
-            Order::Drain { server, on } => {
+            OperatorCommand::Maintenance { on } => Command::Maintenance(on),
+            OperatorCommand::Manage { group, on } => Command::Manage(self.group_id(&group)?, on),
+            OperatorCommand::Cleanup { group } => Command::Cleanup(self.group_id(&group)?),
+            OperatorCommand::Drain { server, on } => {
                 let command = Command::Mark(self.real_server(&server, on)?.mark(), on);
                 // The engine and its log know only the mark.
                 let verb = if on { "drain" } else { "enable" };
                 self.log_command(&operator, &format!("{verb} the real server {server}")).await;
                 command
             }
-            Order::TakeoverAnyway => Command::TakeoverAnyway,
-            Order::Shrink {} => Command::Shrink,
-            Order::Adopt { hash } => Command::Adopt(file_hash(&hash)?),
-            Order::Reload { group } => {
+            OperatorCommand::TakeoverAnyway => Command::TakeoverAnyway,
+            OperatorCommand::Shrink {} => Command::Shrink,
+            OperatorCommand::Adopt { hash } => Command::Adopt(file_hash(&hash)?),
+            OperatorCommand::Reload { group } => {
                 let group = self.group_id(&group)?;
                 return self.ask(Ask::Reload { group, operator }, "").await;
             }
-            Order::Restart { service } => {
+            OperatorCommand::Restart { service } => {
                 return self.ask(Ask::Restart { service, operator }, "").await;
             }
-            Order::Renew { proxy } => return self.renew(proxy, &operator).await,
-            Order::Drill { kind } => {
+            OperatorCommand::Renew { proxy } => return self.renew(proxy, &operator).await,
+            OperatorCommand::Drill { kind } => {
                 let drill = kind.into();
                 return self.ask(Ask::Drill { drill, operator }, "").await;
             }
-            Order::Halt { kind } => {
+            OperatorCommand::Halt { kind } => {
                 let halt = kind.into();
                 return self.ask(Ask::Halt { halt, operator }, "").await;
             }
         };
-        // An order that ends a setting leaves nothing to forget.
+        // A command that ends a setting leaves nothing to forget.
         let is_setting = match command {
             Command::Standby(_, on) | Command::Maintenance(on) | Command::Mark(_, on) => on,
             Command::Manage(_, on) => !on,
@@ -65,7 +69,7 @@ impl App {
     /// Logs an operator's command to renew a proxy's ACME certificate, and passes it to PID 1. Does
     /// not wait for the new certificate.
     async fn renew(&self, proxy: Name, operator: &str) -> Answer<api::Done> {
-        if self.node.told().acme.iter().all(|certificate| certificate.proxy != *proxy) {
+        if self.node.facts().acme.iter().all(|certificate| certificate.proxy != *proxy) {
             let text = format!("no proxy {proxy:?} has `acme` on this node");
             return Err(Failure::new(ErrorCode::NotFound, text, "`kodo certificate` lists them"));
         }
@@ -109,7 +113,7 @@ impl App {
 
     /// The real server with this address. One that the file no longer has can still be enabled.
     fn real_server(&self, text: &str, must_exist: bool) -> Result<Endpoint, Failure> {
-        let told = self.node.told();
+        let told = self.node.facts();
         let config = self.config();
         let servers = told
             .balancing

@@ -1,4 +1,4 @@
-//! The admin child's lines in the node's log.
+//! The admin process's lines in the node's log.
 //!
 //! Anybody on the network can cause these events as often as they like. So the first event of a
 //! kind is logged at once, and later ones as a sum after each pause.
@@ -14,22 +14,22 @@ use crate::node::Node;
 
 /// Events that clients cause and that an administrator should know about.
 #[derive(Clone, Copy, Debug)]
-pub(crate) enum Nuisance {
+pub(crate) enum ClientFault {
     /// A client presented an unknown token.
     WrongToken,
     /// A client's connection was closed to make room for another client.
     Crowd,
 }
 
-impl Nuisance {
+impl ClientFault {
     fn text(self, count: u32, last: IpAddr) -> String {
         match (self, count) {
-            (Nuisance::WrongToken, 1) => format!("refused a wrong token from {last}"),
-            (Nuisance::WrongToken, _) => {
+            (ClientFault::WrongToken, 1) => format!("refused a wrong token from {last}"),
+            (ClientFault::WrongToken, _) => {
                 format!("refused {count} wrong tokens, the last from {last}")
             }
-            (Nuisance::Crowd, 1) => format!("too many connections: closed one from {last}"),
-            (Nuisance::Crowd, _) => {
+            (ClientFault::Crowd, 1) => format!("too many connections: closed one from {last}"),
+            (ClientFault::Crowd, _) => {
                 format!("too many connections: closed {count}, the last from {last}")
             }
         }
@@ -50,7 +50,7 @@ struct Since {
     count: u32,
     last: Option<IpAddr>,
     /// A line was logged lately, and a task waits to log the next one.
-    told: bool,
+    is_throttled: bool,
 }
 
 /// All events, by kind.
@@ -63,23 +63,23 @@ impl Events {
     }
 
     /// Counts an event that a client caused.
-    pub(crate) fn happened(self: &Arc<Self>, what: Nuisance, from: IpAddr) {
+    pub(crate) fn happened(self: &Arc<Self>, what: ClientFault, from: IpAddr) {
         let mut since = self.since(what);
         since.count = since.count.saturating_add(1);
         since.last = Some(from);
-        if !std::mem::replace(&mut since.told, true) {
+        if !std::mem::replace(&mut since.is_throttled, true) {
             tokio::spawn(Arc::clone(self).sum_up(what));
         }
     }
 
     /// Logs the events, until a pause passes without any.
-    async fn sum_up(self: Arc<Self>, what: Nuisance) {
+    async fn sum_up(self: Arc<Self>, what: ClientFault) {
         loop {
             let text = {
                 let mut since = self.since(what);
                 let count = std::mem::take(&mut since.count);
                 let Some(last) = since.last.take() else {
-                    since.told = false;
+                    since.is_throttled = false;
                     return;
                 };
                 what.text(count, last)
@@ -89,7 +89,7 @@ impl Events {
         }
     }
 
-    fn since(&self, what: Nuisance) -> MutexGuard<'_, Since> {
+    fn since(&self, what: ClientFault) -> MutexGuard<'_, Since> {
         let since = &self.0[what as usize];
         since.lock().unwrap_or_else(PoisonError::into_inner)
     }

@@ -1,5 +1,5 @@
-//! The admin child: the HTTP API and the page, on the node's own addresses. `docs/openapi.json` has
-//! the routes.
+//! The admin process: the HTTP API and the page, on the node's own addresses. `docs/openapi.json`
+//! has the routes.
 //!
 //! Owns authentication, limits and the translation, and keeps what operators ask for later: events,
 //! services' output, the other nodes' reports and the last hour's load. Knows no cluster key and

@@ -1,4 +1,4 @@
-//! Every limit of the admin child.
+//! Every limit of the admin process.
 
 use std::time::Duration;
 
@@ -42,7 +42,7 @@ pub const FIRST_LOOK: Duration = Duration::from_secs(1);
 /// Time for another node to report its active configuration.
 pub const OTHER_TIMEOUT: Duration = Duration::from_secs(1);
 /// Time for another node to send an update.
-pub const UPDATE_TIMEOUT: Duration = Duration::from_secs(10);
+pub const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
 /// Pause before PID 1 is offered such an update again.
 pub const HAND_OVER: Duration = Duration::from_millis(250);
 /// Time in which all nodes have switched to an update that an operator applies.

@@ -1,4 +1,4 @@
-//! The admin child's requests to PID 1, each with a time limit.
+//! The admin process's requests to PID 1, each with a time limit.
 //!
 //! Owns the tokens that match answers to requests. Late answers are dropped.
 
@@ -28,7 +28,7 @@ use crate::{AdminConfig, limits};
 pub(crate) struct Node {
     channel: Channel,
     pending: Mutex<Pending>,
-    told: Mutex<Told>,
+    facts: Mutex<NodeFacts>,
     /// The engine's configuration without its keys, for predictions.
     pub(crate) engine: Mutex<Option<Box<kodo_engine::Config>>>,
     pub(crate) output: Mutex<Outputs>,
@@ -42,14 +42,14 @@ pub(crate) struct Node {
 
 /// The newest facts that PID 1 has reported about this node.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct Told {
+pub(crate) struct NodeFacts {
     /// The active configuration; `None` until PID 1 has reported it.
     pub(crate) active: Option<api::ActiveConfiguration>,
-    /// The sealed update that other nodes can fetch.
+    /// The sealed change that other nodes can fetch.
     pub(crate) update: Option<Bytes>,
     /// The image that this node started from, and its slot.
     pub(crate) slots: Option<Slots>,
-    /// Network cards and disk controllers of this machine.
+    /// NICs and disk controllers of this machine.
     pub(crate) devices: Vec<Device>,
     /// As in [`FromNode::Clock`].
     pub(crate) synchronized_at: Option<Duration>,
@@ -85,12 +85,12 @@ pub(crate) enum NoAnswer {
 
 impl Node {
     pub(crate) fn new(fd: OwnedFd, kernel_log: Option<OwnedFd>) -> io::Result<Node> {
-        let (pending, told, engine, drops, queues, stored) = Default::default();
+        let (pending, facts, engine, drops, queues, stored) = Default::default();
         let output = Mutex::new(Outputs::new(kernel_log));
         Ok(Node {
             channel: Channel::new(fd)?,
             pending,
-            told,
+            facts,
             engine,
             output,
             drops,
@@ -137,16 +137,16 @@ impl Node {
     }
 
     /// The newest facts that PID 1 has reported about this node.
-    pub(crate) fn told(&self) -> MutexGuard<'_, Told> {
-        self.told.lock().unwrap_or_else(PoisonError::into_inner)
+    pub(crate) fn facts(&self) -> MutexGuard<'_, NodeFacts> {
+        self.facts.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     /// The faults that PID 1, the balancer helper and the disks have reported.
     pub(crate) fn faults(&self) -> Vec<api::Fault> {
-        let told = self.told();
-        let failure = told.balancing.failure.iter();
+        let facts = self.facts();
+        let failure = facts.balancing.failure.iter();
         let rules = failure.map(|why| api::Fault::new(api::Reason::Rules, "balancers", why));
-        told.faults.iter().cloned().chain(rules).chain(lock(&self.disks).faults()).collect()
+        facts.faults.iter().cloned().chain(rules).chain(lock(&self.disks).faults()).collect()
     }
 
     /// Sends PID 1 a request that takes a while, with these bytes. The inner error says why PID 1
@@ -188,7 +188,7 @@ impl Node {
         }
     }
 
-    /// Sends PID 1 a sealed update, from an operator or from another node, and waits for the
+    /// Sends PID 1 a sealed change, from an operator or from another node, and waits for the
     /// verdict.
     pub(crate) async fn file(
         &self,
@@ -257,24 +257,24 @@ impl Node {
                         let _ = waiting.send(answer);
                     }
                 }
-                FromNode::Slots(slots) => self.told().slots = Some(slots),
-                FromNode::Devices(devices) => self.told().devices = devices,
+                FromNode::Slots(slots) => self.facts().slots = Some(slots),
+                FromNode::Devices(devices) => self.facts().devices = devices,
                 FromNode::Disks => {
                     let examined = decode(memory).unwrap_or_default();
                     lock(&self.disks).update(examined, crate::clock::uptime_ms());
                 }
-                FromNode::Certificates(all) => self.told().acme = all,
-                FromNode::Jobs => self.told().jobs = decode(memory).unwrap_or_default(),
-                FromNode::Faults(faults) => self.told().faults = faults,
+                FromNode::Certificates(all) => self.facts().acme = all,
+                FromNode::Jobs => self.facts().jobs = decode(memory).unwrap_or_default(),
+                FromNode::Faults(faults) => self.facts().faults = faults,
                 FromNode::Queues(nic, queues) => _ = lock(&self.queues).insert(nic, queues),
-                FromNode::Bonds(bonds) => self.told().bonds = bonds,
+                FromNode::Bonds(bonds) => self.facts().bonds = bonds,
                 FromNode::Active(active) => {
-                    self.told().active = Some(active.into());
-                    self.told().update = memory.and_then(|memory| content(memory).ok());
+                    self.facts().active = Some(active.into());
+                    self.facts().update = memory.and_then(|memory| content(memory).ok());
                 }
-                FromNode::Limits(limits) => self.told().limits = limits,
+                FromNode::Limits(limits) => self.facts().limits = limits,
                 FromNode::Filter => {
-                    self.told().filter = decode::<api::Filter>(memory).unwrap_or_default().into();
+                    self.facts().filter = decode::<api::Filter>(memory).unwrap_or_default().into();
                 }
                 FromNode::Dropped(packets) => {
                     let mut drops = lock(&self.drops);
@@ -282,11 +282,11 @@ impl Node {
                     packets.into_iter().for_each(|packet| drops.add(now, packet));
                 }
                 FromNode::Peerings(all, trial) => {
-                    self.told().bgp = all;
-                    self.told().bgp_trial = trial;
+                    self.facts().bgp = all;
+                    self.facts().bgp_trial = trial;
                 }
-                FromNode::Forwarded(table) => self.told().forwarded = table,
-                FromNode::Balancing => self.told().balancing = decode(memory).unwrap_or_default(),
+                FromNode::Forwarded(table) => self.facts().forwarded = table,
+                FromNode::Balancing => self.facts().balancing = decode(memory).unwrap_or_default(),
                 FromNode::Setup => {
                     let (config, engine): relay::Setup =
                         decode(memory).ok_or(io::Error::from(io::ErrorKind::InvalidData))?;
@@ -303,8 +303,8 @@ impl Node {
                         Some(memory.and_then(|memory| content(memory).ok()).unwrap_or_default());
                 }
                 FromNode::Clock { synchronized_at, problem } => {
-                    self.told().synchronized_at = synchronized_at;
-                    self.told().clock_problem = problem;
+                    self.facts().synchronized_at = synchronized_at;
+                    self.facts().clock_problem = problem;
                 }
             }
         }

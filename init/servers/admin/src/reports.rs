@@ -23,7 +23,8 @@ use crate::http::members;
 use crate::http::reply::Failure;
 use crate::lock::lock;
 use crate::node::NoAnswer;
-use crate::stores::journal::Run;
+use crate::stores::journal::{Clock, Run};
+use crate::stores::output::Scope;
 use crate::stores::reports::Newest;
 use crate::{Name, limits};
 
@@ -67,7 +68,7 @@ pub(crate) fn own(app: &App, status: &api::Status) -> NodeReport {
     let members = status.groups.iter().flat_map(|group| &group.members);
     let failed = status.groups.iter().filter(|group| group.failures > 0);
     let overload = status.problems.iter().filter(|problem| problem.reason == api::Reason::Overload);
-    let degraded_bonds = app.node.told().bonds.clone();
+    let degraded_bonds = app.node.facts().bonds.clone();
     NodeReport {
         age_ms: 0,
         uptime_ms: status.uptime_ms,
@@ -100,7 +101,7 @@ pub(crate) async fn answer(
         lock(&app.node.output).copy(
             &config.node,
             known,
-            question.past.is_some(),
+            if question.past.is_some() { Scope::WithKept } else { Scope::Own },
             limits::REPORT_OUTPUT,
         )
     });
@@ -180,7 +181,7 @@ pub(crate) async fn poll(app: Arc<App>, (name, addresses): (Name, Vec<IpAddr>)) 
             let ahead = report.own.booted_ms.wrapping_sub(booted_ms).cast_signed();
             for mut run in report.past.into_iter().chain([report.own]) {
                 run.booted_ms = run.booted_ms.saturating_add_signed(ahead.saturating_neg());
-                journal.merge(run, true);
+                journal.merge(run, Clock::Present);
             }
             run = report.output.run;
             line = report.output.next;
@@ -209,6 +210,6 @@ pub(crate) async fn poll(app: Arc<App>, (name, addresses): (Name, Vec<IpAddr>)) 
 
 /// This node's last rollback, without what its services printed.
 pub(crate) fn rollback(app: &App) -> Option<Rollback> {
-    let own = app.node.told().slots.as_ref()?.rollbacks.first()?.clone();
+    let own = app.node.facts().slots.as_ref()?.rollbacks.first()?.clone();
     Some(Rollback { output: String::new(), ..own })
 }

@@ -21,7 +21,7 @@ use axum::http::{Uri, header};
 use axum::middleware::{self, Next};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
-use kodo_api::{self as api, ErrorCode, Order};
+use kodo_api::{self as api, ErrorCode, OperatorCommand};
 use kodo_node::io::{Reply, Request as Ask};
 use kodo_settings::admin::TlsMode;
 use serde::Deserialize;
@@ -40,18 +40,18 @@ use kodo_processes::admin::ToNode;
 /// Routes that stay on plain HTTP: a node that missed the change to TLS gets it there. What they
 /// carry is sealed, or no secret.
 const BETWEEN_NODES: [&str; 5] =
-    [api::ACTIVE, api::ACTIVE_UPDATE, api::ACTIVE_ROLLBACK, api::FILES, crate::reports::PATH];
+    [api::ACTIVE, api::ACTIVE_CHANGE, api::ACTIVE_ROLLBACK, api::FILES, crate::reports::PATH];
 
 pub(crate) fn router(app: Arc<App>) -> Router {
     let mut router = page::routes()
         .route(api::STATUS, get(status))
         .route(api::LOG, get(log))
         .route(api::ACTIVE, get(active))
-        .route(api::ACTIVE_UPDATE, get(update))
+        .route(api::ACTIVE_CHANGE, get(update))
         .route("/v1/takeover-anyway", post(takeover_anyway))
         .route(api::VOLUME, post(volume))
         .route(api::ENROL, post(enrol));
-    for name in Order::NAMES {
+    for name in OperatorCommand::NAMES {
         router = router.route(&format!("/v1/{name}"), post(order));
     }
     let large = |limit| DefaultBodyLimit::max(limit);
@@ -113,13 +113,13 @@ async fn status(State(app): Shared, _: Operator) -> Answer<api::Status> {
 }
 
 async fn active(State(app): Shared, _: Member) -> Answer<api::PeerReport> {
-    let active = app.node.told().active.clone().ok_or(NoAnswer::Silent)?;
-    let degraded_bonds = app.node.told().bonds.clone();
+    let active = app.node.facts().active.clone().ok_or(NoAnswer::Silent)?;
+    let degraded_bonds = app.node.facts().bonds.clone();
     Ok(Json(api::PeerReport { active, release: app.config().release.clone(), degraded_bonds }))
 }
 
 async fn update(State(app): Shared, _: OperatorOrMember) -> Result<Bytes, Failure> {
-    let update = app.node.told().update.clone();
+    let update = app.node.facts().update.clone();
     update.ok_or_else(|| {
         Failure::new(
             ErrorCode::NotFound,
@@ -164,7 +164,11 @@ async fn order(
 ) -> Answer<api::Done> {
     let body = body.map_err(|rejection| unread(&rejection, limits::BODY))?;
     let name = path.path().trim_start_matches("/v1/");
-    app.obey(Order::read(name, &body).map_err(|error| misshapen(&error))?, operator).await
+    app.execute_command(
+        OperatorCommand::read(name, &body).map_err(|error| misshapen(&error))?,
+        operator,
+    )
+    .await
 }
 
 async fn volume(
@@ -178,7 +182,7 @@ async fn volume(
 
 /// Ignores the body.
 async fn takeover_anyway(State(app): Shared, Operator(operator): Operator) -> Answer<api::Done> {
-    app.obey(Order::TakeoverAnyway, operator).await
+    app.execute_command(OperatorCommand::TakeoverAnyway, operator).await
 }
 
 /// Takes an update, to stage it or only to compare it.

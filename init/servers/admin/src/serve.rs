@@ -17,7 +17,7 @@ use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::{sleep, timeout};
 
 use crate::app::{App, Tls};
-use crate::events::{Nuisance, log_to_console};
+use crate::events::{ClientFault, log_to_console};
 use crate::http::gate::{Connections, Peer, Transport};
 use crate::lock::lock;
 use crate::{limits, routes};
@@ -59,7 +59,7 @@ async fn listen(
         };
         let (peer, place, gone) = lock(&connections).enter(from.ip());
         if let Some(gone) = gone {
-            app.events.happened(Nuisance::Crowd, gone);
+            app.events.happened(ClientFault::Crowd, gone);
         }
         let is_streaming = Arc::clone(&peer.is_streaming);
         let connection = negotiate(stream, app.tls(), transport, peer, router.clone());

@@ -1,4 +1,4 @@
-//! The admin child as operators see it, with a PID 1 that the tests provide.
+//! The admin process as operators see it, with a PID 1 that the tests provide.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -69,7 +69,7 @@ pub(crate) fn healthy() -> Status {
         holdup: None,
         lease_margin: None,
         gate: true,
-        illness: heapless::String::new(),
+        health_cause: heapless::String::new(),
         reachable: true,
         volumes: Vec::new(),
         strangers: Vec::new(),

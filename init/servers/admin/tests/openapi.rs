@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use crate::common::child::{Child, SECRET, VIEWER};
-use kodo_api::{self as api, Order};
+use kodo_api::{self as api, OperatorCommand};
 use schemars::generate::SchemaSettings;
 use schemars::{JsonSchema, SchemaGenerator};
 use serde_json::{Map, Value, json};
@@ -41,7 +41,7 @@ impl Document {
     }
 
     fn orders(&mut self) {
-        let order = self.schemas.subschema_for::<Order>();
+        let order = self.schemas.subschema_for::<OperatorCommand>();
         let name = order.get("$ref").unwrap().as_str().unwrap().rsplit('/').next().unwrap();
         let order = self.schemas.definitions_mut().remove(name).unwrap();
         for variant in order["oneOf"].as_array().unwrap() {
@@ -231,7 +231,7 @@ fn every_path_in_the_sources_is_documented() {
         }
     }
     assert!(seen > 20, "{seen}");
-    for name in Order::NAMES {
+    for name in OperatorCommand::NAMES {
         assert!(document["paths"].get(format!("/v1/{name}")).is_some(), "{name}");
     }
 }

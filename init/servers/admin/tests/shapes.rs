@@ -1,13 +1,14 @@
 //! The JSON that operators' programs rely on, and the datagrams to PID 1.
 
 use crate::common::healthy;
-use kodo_api::{self as api, DrillKind, HaltKind, Order};
+use kodo_api::{self as api, DrillKind, HaltKind, OperatorCommand};
 use kodo_engine::placement::{Nodes, State};
-use kodo_engine::surface::{Health, Level, PathState};
-use kodo_engine::surface::{Keeping, ReplicaRisk};
+use kodo_engine::surface::{Health, Keeping, Level, PathState, ReplicaRisk};
 use kodo_engine::{NodeId, NodeSet};
 use kodo_node::Now;
-use kodo_node::io::{CopyState, CopyStatus, LogLine, Reply, Request, Resync, Token, VolumeFacts};
+use kodo_node::io::{
+    LogLine, ReplicaState, ReplicaStatus, Reply, Request, Resync, Token, VolumeFacts,
+};
 use kodo_node::status::{
     Bar, DiskStatus, GroupState, NodeRole, Status, Stranger, VolumeStatus, WitnessStatus,
     WitnessWord,
@@ -149,14 +150,22 @@ fn steal(status: &mut Status) {
 }
 
 /// Gives node1 a volume in this state.
-fn copy(status: &mut Status, state: CopyState) -> &mut VolumeStatus {
-    let copy = CopyStatus { state, ..CopyStatus::default() };
+fn copy(status: &mut Status, state: ReplicaState) -> &mut VolumeStatus {
+    let copy = ReplicaStatus { state, ..ReplicaStatus::default() };
     let name = "data".try_into().unwrap();
     let peer = Some("node2".try_into().unwrap());
     let facts = VolumeFacts::default();
     let risk = None;
     let keeping = None;
-    status.volumes.push(VolumeStatus { name, peer, copy, mounted: false, facts, risk, keeping });
+    status.volumes.push(VolumeStatus {
+        name,
+        peer,
+        replica: copy,
+        mounted: false,
+        facts,
+        risk,
+        keeping,
+    });
     &mut status.volumes[0]
 }
 
@@ -178,18 +187,18 @@ fn volume_is_nearly_full_or_has_a_known_problem() {
     };
     let with = |used, errors| {
         let usage = Some(kodo_node::io::Usage { free: 5 << 20, used, errors });
-        concerns(CopyState::Synced, VolumeFacts { usage, ..VolumeFacts::default() })
+        concerns(ReplicaState::Synced, VolumeFacts { usage, ..VolumeFacts::default() })
     };
     assert_eq!(with(89, 0), "");
     assert!(with(90, 0).contains("90 % full, 5.0 MiB free"));
     assert!(with(10, 1).contains("has recorded errors"));
     let problem = Some(kodo_node::io::Problem::PeerTooSmall);
-    let text = concerns(CopyState::Alone, VolumeFacts { problem, ..VolumeFacts::default() });
+    let text = concerns(ReplicaState::Alone, VolumeFacts { problem, ..VolumeFacts::default() });
     assert!(text.starts_with("data on node1: the other node's partition is too small"), "{text}");
 }
 
 /// Makes the volume a member of www.
-fn replica(status: &mut Status, state: CopyState) -> &mut VolumeStatus {
+fn replica(status: &mut Status, state: ReplicaState) -> &mut VolumeStatus {
     status.members[0].name = "data".try_into().unwrap();
     copy(status, state)
 }
@@ -208,7 +217,7 @@ fn status_opens_with_the_replica_that_keeps_a_group_down() {
         status.nodes[1].role = kodo_node::status::NodeRole::Dead;
         status.groups[0].holder = None;
         status.groups[0].runs_on = NodeSet::EMPTY;
-        replica(&mut status, CopyState::Unsure).risk = Some(risk);
+        replica(&mut status, ReplicaState::Unsure).risk = Some(risk);
         let concerns = seen(&status).concerns;
         assert!(concerns.len() > 2 && concerns[0].starts_with(cause), "{concerns:?}");
         assert!(concerns[0].ends_with("`kodo volume data vouch node1`"));
@@ -220,7 +229,7 @@ fn advice_after_a_split_brain_names_the_replica_that_does_not_serve() {
     for (holder, other) in [("node1", "node2"), ("node2", "node1")] {
         let mut status = healthy();
         status.groups[0].holder = Some(holder.try_into().unwrap());
-        replica(&mut status, CopyState::Alone).facts.diverged = true;
+        replica(&mut status, ReplicaState::Alone).facts.diverged = true;
         let concerns = seen(&status).concerns.join("; ");
         assert!(
             concerns.contains(&format!("run `kodo volume data discard {other}`")),
@@ -327,7 +336,7 @@ fn every_fault_is_a_concern_and_says_where() {
             |s| {
                 s.nodes[0].health = Health::Red;
                 let why = "coretemp Package id 0 has 97 C, its limit is 95 C (crit 100 C)";
-                s.illness = why.try_into().unwrap();
+                s.health_cause = why.try_into().unwrap();
             },
         ),
         ("node2's state partition does not answer: it cannot save operator settings", |s| {
@@ -374,47 +383,47 @@ fn every_fault_is_a_concern_and_says_where() {
             s.watchdog = None;
         }),
         ("node1 has no usable replica of data: see its log", |s| {
-            copy(s, CopyState::Unusable);
+            copy(s, ReplicaState::Unusable);
         }),
         ("data is being copied to node1: 43 % done, 540 s left", |s| {
             let left = Some(Now::from_secs(540));
-            copy(s, CopyState::Unusable).facts.resync = Some(Resync { done: 43, left });
+            copy(s, ReplicaState::Unusable).facts.resync = Some(Resync { done: 43, left });
         }),
         ("data is being copied from node1 to the other node: 0 % done", |s| {
-            copy(s, CopyState::Alone).facts.resync = Some(Resync { done: 0, left: None });
+            copy(s, ReplicaState::Alone).facts.resync = Some(Resync { done: 0, left: None });
         }),
         (
             "the replica of data on node1 is the only current one: the other replica is not connected",
             |s| {
-                copy(s, CopyState::Alone);
+                copy(s, ReplicaState::Alone);
             },
         ),
         (
             "node1 does not know whether its replica of data is current: boot or reconnect the other node, which may be serving; only if that is off for good, `kodo volume data vouch node1`",
             |s| {
-                copy(s, CopyState::Unsure);
+                copy(s, ReplicaState::Unsure);
             },
         ),
         (
             "writes to data are paused on node1: the other replica is unreachable, and its node may \
              still take over",
             |s| {
-                let volume = copy(s, CopyState::Unsure);
-                volume.copy.asks = true;
+                let volume = copy(s, ReplicaState::Unsure);
+                volume.replica.asks = true;
                 volume.mounted = true;
                 volume.risk = Some(ReplicaRisk::AwaitsTakeover);
             },
         ),
         (
             "data on node1 waits for a disk that does not answer: check the storage of both nodes",
-            |s| copy(s, CopyState::Synced).copy.is_stalled = true,
+            |s| copy(s, ReplicaState::Synced).replica.is_stalled = true,
         ),
         (
             "the replica of data on node1 is the only current one, and the third node has not recorded that: boot the other node only while node1 runs, or it may serve old data",
-            |s| copy(s, CopyState::Alone).risk = Some(ReplicaRisk::Unrecorded),
+            |s| copy(s, ReplicaState::Alone).risk = Some(ReplicaRisk::Unrecorded),
         ),
         ("the third node has not yet recorded that both replicas of data are current", |s| {
-            copy(s, CopyState::Synced).keeping = Some(Keeping::NotYet);
+            copy(s, ReplicaState::Synced).keeping = Some(Keeping::NotYet);
         }),
         (
             "the witness 192.168.0.5 has not answered for 12 s: if half of the nodes fail, the \
@@ -563,7 +572,7 @@ fn log_lines() {
 
 #[test]
 fn orders_are_strict() {
-    let read = |name, body: &str| Order::read(name, body.as_bytes());
+    let read = |name, body: &str| OperatorCommand::read(name, body.as_bytes());
     assert!(read("standby", r#"{"node": "a", "on": true}"#).is_ok());
     for bad in [
         r#"{"node": "a"}"#,
@@ -577,7 +586,7 @@ fn orders_are_strict() {
     let error = read("standby", r#"{"node": "a"}"#).unwrap_err();
     assert_eq!(error.to_string(), "missing field `on` at line 1 column 13");
     let moved = |body: &str, expected| {
-        let Order::Move { once, .. } = read("move", body).unwrap() else {
+        let OperatorCommand::Move { once, .. } = read("move", body).unwrap() else {
             panic!("another order");
         };
         assert_eq!(once, expected);
@@ -594,18 +603,18 @@ fn an_order_is_a_path_and_a_body() {
     let node = "node1".to_owned();
     let hash = "0123456789abcdef".to_owned();
     let orders = [
-        Order::Standby { node, on: true },
-        Order::Move { group: "www".to_owned(), node: "node1".to_owned(), once: false },
-        Order::Maintenance { on: true },
-        Order::Manage { group: "www".to_owned(), on: false },
-        Order::Cleanup { group: "www".to_owned() },
-        Order::Reload { group },
-        Order::Restart { service: "web".try_into().unwrap() },
-        Order::Drill { kind: DrillKind::Pid1Stuck },
-        Order::Halt { kind: HaltKind::PowerOff },
-        Order::Drain { server: "10.1.0.21".to_owned(), on: true },
-        Order::Adopt { hash },
-        Order::Shrink {},
+        OperatorCommand::Standby { node, on: true },
+        OperatorCommand::Move { group: "www".to_owned(), node: "node1".to_owned(), once: false },
+        OperatorCommand::Maintenance { on: true },
+        OperatorCommand::Manage { group: "www".to_owned(), on: false },
+        OperatorCommand::Cleanup { group: "www".to_owned() },
+        OperatorCommand::Reload { group },
+        OperatorCommand::Restart { service: "web".try_into().unwrap() },
+        OperatorCommand::Drill { kind: DrillKind::Pid1Stuck },
+        OperatorCommand::Halt { kind: HaltKind::PowerOff },
+        OperatorCommand::Drain { server: "10.1.0.21".to_owned(), on: true },
+        OperatorCommand::Adopt { hash },
+        OperatorCommand::Shrink {},
     ];
     let bodies = [
         r#"{"node":"node1","on":true}"#,
@@ -621,11 +630,11 @@ fn an_order_is_a_path_and_a_body() {
         r#"{"hash":"0123456789abcdef"}"#,
         "{}",
     ];
-    for ((order, name), body) in orders.iter().zip(Order::NAMES).zip(bodies) {
+    for ((order, name), body) in orders.iter().zip(OperatorCommand::NAMES).zip(bodies) {
         assert_eq!(order.request(), (name.to_owned(), body.to_owned()));
-        assert_eq!(Order::read(name, body.as_bytes()).unwrap(), *order);
+        assert_eq!(OperatorCommand::read(name, body.as_bytes()).unwrap(), *order);
     }
-    let (name, body) = Order::TakeoverAnyway.request();
+    let (name, body) = OperatorCommand::TakeoverAnyway.request();
     assert_eq!((&*name, &*body), ("takeover-anyway", "null"));
 }
 
@@ -637,8 +646,8 @@ fn largest() -> Status {
     let line = "t".repeat(kodo_node::limits::LOG_TEXT);
     status.last_event = line.as_str().try_into().unwrap();
     status.last_alert = Some((Now::MAX, status.last_event.clone()));
-    let why = "w".repeat(kodo_node::limits::ILLNESS);
-    status.illness = why.as_str().try_into().unwrap();
+    let why = "w".repeat(kodo_node::limits::HEALTH_CAUSE);
+    status.health_cause = why.as_str().try_into().unwrap();
     status.cluster = name.clone();
     status.node = name.clone();
     status.watchdog = Some((name.clone(), Now::MAX));
@@ -680,7 +689,7 @@ fn largest() -> Status {
     group.runs_on = every;
     group.sees = State {
         known: every,
-        unwell: NodeSet(u32::MAX),
+        unhealthy: NodeSet(u32::MAX),
         banned: every,
         holders: every,
         running: every,
@@ -702,7 +711,7 @@ fn largest() -> Status {
     };
     status.strangers.resize(kodo_node::limits::VIPS, stranger);
     let resync = Some(Resync { done: u8::MAX, left: Some(Now::MAX) });
-    let copy = CopyStatus { state: CopyState::Alone, asks: true, ..CopyStatus::default() };
+    let copy = ReplicaStatus { state: ReplicaState::Alone, asks: true, ..ReplicaStatus::default() };
     let facts = VolumeFacts {
         size: u64::MAX,
         resync,
@@ -716,7 +725,7 @@ fn largest() -> Status {
     let volume = VolumeStatus {
         name: name.clone(),
         peer: Some(name.clone()),
-        copy,
+        replica: copy,
         mounted: true,
         facts,
         risk: Some(ReplicaRisk::Unrecorded),

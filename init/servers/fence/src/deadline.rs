@@ -1,4 +1,4 @@
-//! The end of the time for an order.
+//! The end of the time for a command.
 
 use std::time::{Duration, Instant};
 

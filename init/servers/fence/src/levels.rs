@@ -1,4 +1,4 @@
-//! Orders to a machine through all of its devices.
+//! Commands to a machine through all of its devices.
 //!
 //! The devices of one level are all needed: a machine with two power supplies is off when both are,
 //! and both are off before either is on again. If one device fails, the next level is tried.
@@ -7,9 +7,9 @@ use std::thread;
 
 use crate::{Bmc as _, Device, Error, Permission, Power};
 
-/// An order to a machine.
+/// A command to a machine.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Order {
+pub enum PowerCommand {
     /// Off, until somebody switches it on.
     Off,
     /// On.
@@ -61,11 +61,11 @@ pub fn power(steps: &[Step<'_>]) -> Option<Power> {
     known.filter(|power| *power != Power::Off).max_by_key(|power| *power == Power::On)
 }
 
-/// Carries out an order. `report` gets the steps of each level that was tried, as soon as they are
-/// done. Returns whether the order was carried out; not so without any device.
+/// Carries out a command. `report` gets the steps of each level that was tried, as soon as they are
+/// done. Returns whether the command was carried out; not so without any device.
 pub fn carry_out<'d>(
     devices: &'d [Device],
-    order: Order,
+    order: PowerCommand,
     mut report: impl FnMut(&[Step<'d>]),
 ) -> bool {
     let mut switched = |level: u8, power: Power| {
@@ -77,9 +77,9 @@ pub fn carry_out<'d>(
         steps.iter().all(|step| step.result.is_ok())
     };
     levels(devices).into_iter().any(|level| match order {
-        Order::Off => switched(level, Power::Off),
-        Order::On => switched(level, Power::On),
-        Order::Reboot => switched(level, Power::Off) && switched(level, Power::On),
+        PowerCommand::Off => switched(level, Power::Off),
+        PowerCommand::On => switched(level, Power::On),
+        PowerCommand::Reboot => switched(level, Power::Off) && switched(level, Power::On),
     })
 }
 

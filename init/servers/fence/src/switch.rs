@@ -1,7 +1,7 @@
-//! Orders to one device.
+//! Commands to one device.
 //!
-//! Owns the repetitions. An order is done when the device's status says so, because controllers
-//! accept orders that take seconds, or fail. Whatever goes wrong before that, the order begins
+//! Owns the repetitions. A command is done when the device's status says so, because controllers
+//! accept commands that take seconds, or fail. Whatever goes wrong before that, the command begins
 //! anew with a fresh session until the device's timeout.
 
 use std::fmt;
@@ -10,7 +10,7 @@ use std::time::Duration;
 use crate::deadline::Deadline;
 use crate::{Device, Error, Protocol, ipmi, redfish};
 
-/// Pause before an order begins anew, and between two looks at the status.
+/// Pause before a command begins anew, and between two looks at the status.
 const PAUSE: Duration = Duration::from_millis(250);
 /// Time after which a command without effect is sent again. It doubles each time. Some BMCs accept
 /// and ignore "on" for a few seconds after "off".

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use kodo_fence::levels::{self, Order};
+use kodo_fence::levels::{self, PowerCommand};
 use kodo_fence::{Bmc as _, Device, Error, Power};
 
 use super::endpoint::Endpoint;
@@ -12,7 +12,7 @@ use super::simulator::{Machine, Simulator};
 type Tried = (u8, Result<Power, Error>);
 
 /// Carries out an order, and returns whether it was done.
-fn carry_out(devices: &[Device], order: Order) -> (bool, Vec<Tried>) {
+fn carry_out(devices: &[Device], order: PowerCommand) -> (bool, Vec<Tried>) {
     let mut steps = Vec::new();
     let done = levels::carry_out(devices, order, |level| {
         steps.extend(level.iter().map(|step| (step.device.level, step.result.clone())));
@@ -26,7 +26,7 @@ fn two_power_supplies_are_both_off_before_either_is_on() {
     let supplies = [Simulator::start(Machine::IsSlow), Simulator::start(Machine::Obeys)];
     let devices = supplies.each_ref().map(Simulator::device);
     assert_eq!(levels::power(&levels::status(&devices)), Some(Power::On));
-    let (done, steps) = carry_out(&devices, Order::Reboot);
+    let (done, steps) = carry_out(&devices, PowerCommand::Reboot);
     assert!(done);
     let off = (1, Ok(Power::Off));
     let on = (1, Ok(Power::On));
@@ -46,13 +46,13 @@ fn the_next_level_is_tried_when_one_fails() {
     dead.state.lock().unwrap().alive = 0;
     let first = Device { timeout: Duration::from_secs(1), ..dead.device() };
     let second = Device { level: 2, ..endpoint.device() };
-    let (done, steps) = carry_out(&[second.clone(), first.clone()], Order::Off);
+    let (done, steps) = carry_out(&[second.clone(), first.clone()], PowerCommand::Off);
     assert!(done);
     assert!(matches!(steps[..], [(1, Err(_)), (2, Ok(Power::Off))]), "{steps:?}");
-    assert!(!carry_out(&[first], Order::Off).0);
-    assert!(!carry_out(&[], Order::Off).0, "nothing was switched off");
+    assert!(!carry_out(&[first], PowerCommand::Off).0);
+    assert!(!carry_out(&[], PowerCommand::Off).0, "nothing was switched off");
 
     // One supply of the second level fails, so the machine may still run.
     let third = Device { level: 2, timeout: Duration::from_secs(1), ..dead.device() };
-    assert!(!carry_out(&[second, third], Order::Off).0);
+    assert!(!carry_out(&[second, third], PowerCommand::Off).0);
 }

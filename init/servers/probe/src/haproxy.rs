@@ -143,7 +143,7 @@ impl Servers {
     /// Counts the routes that have no usable server, and notes whether a route has only servers
     /// whose first health check is still running.
     pub(crate) fn routes(&self) -> Routes {
-        // A backend with a colon in its name is no route.
+        // A backend with a colon in its name is not a route.
         let rows: Vec<_> = self.rows().filter(|((route, _), _)| !route.contains(':')).collect();
         let mut routes = Routes::default();
         for route in rows.chunk_by(|((one, _), _), ((other, _), _)| one == other) {

@@ -1,7 +1,7 @@
-//! The probe child: checks the health of services.
+//! The probe process: checks the health of services.
 //!
-//! Owns the request and the verdict. Over TCP, a service is well when it accepts a connection. Over
-//! HTTP, it is well when it answers a `GET` of its probe path on loopback in time, with the
+//! Owns the request and the verdict. Over TCP, a service is healthy when it accepts a connection.
+//! Over HTTP, it is healthy when it answers a `GET` of its probe path on loopback in time, with the
 //! expected status (by default any below 400) and the expected text, if any. Without an expected
 //! text, the child reads only the head of the answer. With one, it asks by HTTP/1.0, whose answers
 //! are not chunked. The header `Kodo-Promotion: 5` is the instance's promotion score; a missing or
@@ -70,12 +70,12 @@ pub fn run(fd: OwnedFd) -> Result<Infallible, Error> {
 }
 
 /// State that all probes share.
-struct Asker {
+struct Prober {
     channel: Channel,
     tls: tls::Client,
 }
 
-impl Asker {
+impl Prober {
     async fn send(&self, message: &FromProbe) {
         let mut buffer = [0; MESSAGE];
         if let Ok(message) = kodo_processes::channel::encode(message, &mut buffer) {
@@ -86,7 +86,7 @@ impl Asker {
 }
 
 async fn serve(fd: OwnedFd) -> Result<Infallible, Error> {
-    let asker = Arc::new(Asker { channel: Channel::new(fd)?, tls: tls::Client::new()? });
+    let asker = Arc::new(Prober { channel: Channel::new(fd)?, tls: tls::Client::new()? });
     let mut config = Arc::new(ProbeConfig::default());
     let places = Arc::new(Semaphore::new(IN_FLIGHT));
     let mut buffer = vec![0; DATAGRAM + 1];

@@ -1,4 +1,4 @@
-//! The probe child against services that are well, refuse, hang, or answer nonsense.
+//! The probe process against services that are healthy, refuse, hang, or answer nonsense.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -52,7 +52,7 @@ fn page(status: Option<u16>, body: Option<&str>) -> ProbeKind {
     }
 }
 
-/// PID 1 with a probe child that knows these services.
+/// PID 1 with a probe process that knows these services.
 struct Pid1(UnixDatagram);
 
 impl Pid1 {

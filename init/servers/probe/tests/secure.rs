@@ -1,4 +1,4 @@
-//! The probe child against services that speak TLS, and against some that only should.
+//! The probe process against services that speak TLS, and against some that only should.
 
 use std::io::{Read, Write};
 use std::net::{TcpListener, TcpStream};
@@ -73,7 +73,7 @@ fn answers(config: Arc<ServerConfig>, answer: &'static [u8]) -> u16 {
     })
 }
 
-/// PID 1 with a probe child that asks these services for a page over TLS.
+/// PID 1 with a probe process that asks these services for a page over TLS.
 struct Pid1(UnixDatagram);
 
 impl Pid1 {

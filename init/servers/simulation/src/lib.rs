@@ -348,7 +348,7 @@ impl Future {
         }
     }
 
-    /// Why the engine would refuse an operator's order to move a group.
+    /// Why the engine would refuse an operator's command to move a group.
     fn hinders_move(&self, group: GroupId, node: NodeId) -> Option<&'static str> {
         let state = &self.states[group.index()];
         Some(if !self.config.groups[group.index()].may_run(node) {
@@ -398,7 +398,7 @@ impl Future {
             nodes.quarantined = out;
         }
         nodes.frozen = !self.other_file.is_empty();
-        let unwell = |group: usize| {
+        let unhealthy = |group: usize| {
             let rule = groups[group].health;
             let ill = |node: &NodeId| rule.bars(self.health[node.index()]);
             nodes.members.iter().filter(ill).collect()
@@ -416,7 +416,7 @@ impl Future {
             unfit: state.unfit.union(lacking(n)).union(self.old_replicas(GroupId::from_index(n))),
             running: state.holders,
             known: nodes.members,
-            unwell: unwell(n),
+            unhealthy: unhealthy(n),
             first: state.first || self.config.groups[n].clones.is_some(),
             pinned: self.is_pinned(n),
             ..*state
@@ -513,7 +513,7 @@ impl Future {
             };
             let new = goal.minus(kept).iter();
             starts.extend(new.map(|node| Action::Start(id, node, why)));
-            starts.extend(self.unwell(group, before, placed[group], missing));
+            starts.extend(self.unhealthy(group, before, placed[group], missing));
             self.states[group].holders = goal;
         }
         self.carry_out(&placed);
@@ -522,7 +522,7 @@ impl Future {
     }
 
     /// The report on a group that is not well placed, if it is new.
-    fn unwell(
+    fn unhealthy(
         &self,
         group: usize,
         before: NodeSet,

@@ -23,6 +23,7 @@ use std::time::Duration;
 use rustix::mm::{MapFlags, ProtFlags};
 
 use crate::bpf::{self, Hook};
+use crate::gate::program::Scope;
 use crate::{Error, Result};
 
 /// Slots of a gate: one for each VIP.
@@ -146,7 +147,7 @@ impl Gate {
             shortcuts: shortcuts.as_fd(),
             slots: slots.as_fd(),
         };
-        let load = |hook| bpf::load(&program::program(hook, tables, false));
+        let load = |hook| bpf::load(&program::program(hook, tables, Scope::Vips));
         let mut gate = Gate {
             ingress: load(Hook::Ingress)?,
             egress: load(Hook::Egress)?,
@@ -178,7 +179,8 @@ impl Gate {
     /// [`PEERINGS`], and moves BFD's source port into the range of RFC 5881. Affects only NICs to
     /// which the gate is attached later.
     pub fn guard_peerings(&mut self) -> Result<()> {
-        self.egress = bpf::load(&program::program(Hook::Egress, self.tables(), true))?;
+        self.egress =
+            bpf::load(&program::program(Hook::Egress, self.tables(), Scope::WithPeerings))?;
         Ok(())
     }
 

@@ -10,7 +10,7 @@ use crate::Result;
 
 /// Importance of a line. PID 1 sets the console level so that only `Critical` is shown.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Loud {
+pub enum Severity {
     /// Shown on the console: the last message before a reset.
     Critical,
     /// Kept in the kernel's ring buffer only.
@@ -33,10 +33,10 @@ impl Kmsg {
 
     /// Writes one line, cut to 512 bytes. Errors are ignored, because there is no other place to
     /// report them.
-    pub fn write(&self, loud: Loud, text: core::fmt::Arguments<'_>) {
+    pub fn write(&self, loud: Severity, text: core::fmt::Arguments<'_>) {
         let level = match loud {
-            Loud::Critical => "<2>",
-            Loud::Quiet => "<6>",
+            Severity::Critical => "<2>",
+            Severity::Quiet => "<6>",
         };
         let mut line = [0; 512];
         let mut room = &mut line[..];

@@ -29,7 +29,7 @@ const ON_DESCRIPTORS: [i64; 17] = [
 
 /// What a thread does.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Doing {
+pub enum Activity {
     /// It runs, or waits for a processor.
     Runs,
     /// It is ending, and never runs its program again.
@@ -49,38 +49,38 @@ pub enum Doing {
 /// Returns what each thread of the cgroup in this directory is doing. The list is empty if the
 /// cgroup cannot be read.
 #[must_use]
-pub fn of(cgroup: &Path) -> Vec<Doing> {
+pub fn of(cgroup: &Path) -> Vec<Activity> {
     let threads = fs::read_to_string(cgroup.join("cgroup.threads")).unwrap_or_default();
     // A thread may end meanwhile.
     threads.lines().filter_map(doing).collect()
 }
 
 /// Reads what the thread with this id is doing. Returns `None` if it has ended.
-fn doing(thread: &str) -> Option<Doing> {
+fn doing(thread: &str) -> Option<Activity> {
     let read = |name: &str| fs::read_to_string(format!("/proc/{thread}/task/{thread}/{name}")).ok();
     let stat = read("stat")?;
     let mut fields = stat.rsplit_once(')')?.1.split_ascii_whitespace();
     let state = fields.next()?;
     let flags = fields.nth(5)?.parse::<u32>().ok()?;
     Some(match state {
-        _ if flags & EXITING != 0 => Doing::Exits,
-        "R" => Doing::Runs,
-        "T" | "t" => Doing::Stopped,
-        "D" => Doing::Blocked,
+        _ if flags & EXITING != 0 => Activity::Exits,
+        "R" => Activity::Runs,
+        "T" | "t" => Activity::Stopped,
+        "D" => Activity::Blocked,
         _ => waiting_in(&read("syscall").unwrap_or_default()),
     })
 }
 
 /// Classifies a sleeping thread by its system call. `call` is the content of its file `syscall`:
 /// see proc_pid_syscall(5).
-fn waiting_in(call: &str) -> Doing {
+fn waiting_in(call: &str) -> Activity {
     let mut words = call.split_ascii_whitespace();
     match words.next().and_then(|number| number.parse().ok()) {
         // The fourth argument is the timeout, and null means none.
-        Some(libc::SYS_futex) if words.nth(3) == Some("0x0") => Doing::Locked,
-        Some(call) if ENDLESS.contains(&call) => Doing::Locked,
-        Some(call) if ON_DESCRIPTORS.contains(&call) => Doing::Polls,
-        _ => Doing::Sleeps,
+        Some(libc::SYS_futex) if words.nth(3) == Some("0x0") => Activity::Locked,
+        Some(call) if ENDLESS.contains(&call) => Activity::Locked,
+        Some(call) if ON_DESCRIPTORS.contains(&call) => Activity::Polls,
+        _ => Activity::Sleeps,
     }
 }
 
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     /// Waits until a thread with this work is seen doing that.
-    fn shows(expected: Doing, work: impl FnOnce() + Send + 'static) {
+    fn shows(expected: Activity, work: impl FnOnce() + Send + 'static) {
         let (sender, receiver) = mpsc::channel();
         std::thread::spawn(move || {
             sender.send(rustix::thread::gettid().as_raw_nonzero().to_string()).unwrap();
@@ -112,9 +112,9 @@ mod tests {
         let lock = Arc::new(Mutex::new(()));
         let other = Arc::clone(&lock);
         let _held = lock.lock();
-        shows(Doing::Locked, move || drop(other.lock()));
+        shows(Activity::Locked, move || drop(other.lock()));
         let (mut reader, _writer) = std::io::pipe().unwrap();
-        shows(Doing::Polls, move || drop(reader.read(&mut [0])));
-        shows(Doing::Sleeps, || std::thread::park_timeout(Duration::from_secs(20)));
+        shows(Activity::Polls, move || drop(reader.read(&mut [0])));
+        shows(Activity::Sleeps, || std::thread::park_timeout(Duration::from_secs(20)));
     }
 }

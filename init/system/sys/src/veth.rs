@@ -19,7 +19,7 @@ const RTM_DELLINK: u16 = 17;
 const RTM_NEWADDR: u16 = 20;
 const PORT: &CStr = c"port";
 const PLUG: &CStr = c"plug";
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Interval between two polls.
 const PAUSE: Duration = Duration::from_micros(200);
 
@@ -78,7 +78,7 @@ impl VethPair {
     /// Creates the pair, gives the port these addresses, and brings both ends up. Fails with
     /// `EOPNOTSUPP` if the kernel has no virtual NICs.
     pub fn new(addresses: &[(IpAddr, u8)]) -> Result<VethPair> {
-        let mut route = Route::open(PATIENCE)?;
+        let mut route = Route::open(TIMEOUT)?;
         add_pair(&mut route)?;
         // The plug must send nothing of its own, unlike a host.
         std::fs::write("/proc/sys/net/ipv6/conf/plug/disable_ipv6", "1")?;
@@ -103,7 +103,7 @@ impl VethPair {
 
     /// Removes the port.
     pub fn unplug(&self) -> Result<()> {
-        Route::open(PATIENCE)?.request(RTM_DELLINK, 0, &link::of(self.nic))
+        Route::open(TIMEOUT)?.request(RTM_DELLINK, 0, &link::of(self.nic))
     }
 
     /// Sends a frame from the plug to the port.

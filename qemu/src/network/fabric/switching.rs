@@ -5,10 +5,9 @@
 
 use std::sync::Arc;
 
-use super::{Fabric, Far};
-use crate::network::mac;
+use super::{Fabric, FarEnd};
 use crate::network::switch::{Forward, Switch};
-use crate::network::vlan;
+use crate::network::{mac, vlan};
 use crate::time::LabTime;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -16,7 +15,7 @@ pub(crate) struct SwitchId(usize);
 
 /// A switch and its cables.
 #[derive(Debug)]
-pub(super) struct Center {
+pub(super) struct SwitchNode {
     pub(super) name: Arc<str>,
     table: Switch,
     /// The cable, its end and the VLAN at each port.
@@ -35,7 +34,7 @@ impl Fabric {
     pub(crate) fn add_switch(&mut self, name: &str) -> SwitchId {
         let table = Switch::default();
         let ports = Vec::new();
-        self.switches.push(Center { name: name.into(), table, ports });
+        self.switches.push(SwitchNode { name: name.into(), table, ports });
         SwitchId(self.switches.len() - 1)
     }
 
@@ -66,19 +65,24 @@ impl Fabric {
     }
 
     /// Connects the end of a cable to switches.
-    pub(super) fn connect(&mut self, at: usize, end: usize, to: &[(Option<u16>, SwitchId)]) -> Far {
+    pub(super) fn connect(
+        &mut self,
+        at: usize,
+        end: usize,
+        to: &[(Option<u16>, SwitchId)],
+    ) -> FarEnd {
         let port = |&(vlan, switch): &(Option<u16>, SwitchId)| {
             let ports = &mut self.switches[switch.0].ports;
             ports.push((at, end, vlan));
             SwitchPort { vlan, switch, port: ports.len() - 1 }
         };
-        Far::Switches(to.iter().map(port).collect())
+        FarEnd::Switches(to.iter().map(port).collect())
     }
 
     /// Removes the stations behind a cable from the tables of its switches.
     pub(super) fn forget_stations(&mut self, at: usize) {
         for end in &self.cables[at].ends {
-            let Far::Switches(ports) = &end.far else { continue };
+            let FarEnd::Switches(ports) = &end.far else { continue };
             for port in ports {
                 self.switches[port.switch.0].table.forget(port.port);
             }
@@ -88,7 +92,7 @@ impl Fabric {
     /// Counts a frame if the cable does not carry its VLAN. This happens before the cable's faults,
     /// which may damage a tag. LACP is for the switch itself, and has no tag.
     pub(super) fn count_stray(&mut self, at: usize, from: usize, frame: &[u8]) {
-        let Far::Switches(ports) = &self.cables[at].ends[1 - from].far else { return };
+        let FarEnd::Switches(ports) = &self.cables[at].ends[1 - from].far else { return };
         let vlan = vlan::of(frame);
         let is_for_switch = mac::destination(frame).is_some_and(mac::Mac::is_link_local);
         if !is_for_switch && !ports.iter().any(|port| port.vlan == vlan) {
@@ -98,10 +102,10 @@ impl Fabric {
 
     /// Forwards a frame that arrived at the end of a cable, if a switch there has its VLAN.
     pub(super) fn switch(&mut self, now: LabTime, at: usize, end: usize, frame: &[u8]) {
-        let Far::Switches(ports) = &self.cables[at].ends[end].far else { return };
+        let FarEnd::Switches(ports) = &self.cables[at].ends[end].far else { return };
         let Some(&entry) = ports.iter().find(|port| port.vlan == vlan::of(frame)) else { return };
         let frame = vlan::stripped(frame);
-        let Center { name, table, ports } = &mut self.switches[entry.switch.0];
+        let SwitchNode { name, table, ports } = &mut self.switches[entry.switch.0];
         let targets = match table.forward(now, entry.port, &frame) {
             Forward::Nowhere => return,
             Forward::To(there) => vec![ports[there]],

@@ -1,6 +1,6 @@
 //! The admin API's JSON, and the datagrams between PID 1 and its children.
 
-use kodo_api::{self as api, FileRefused, Order};
+use kodo_api::{self as api, FileRefused, OperatorCommand};
 use kodo_node::io::{Reply, Request, ServiceId, Token};
 use kodo_processes::admin::{FileRead, FromNode, ToNode};
 use kodo_processes::probe::{FromProbe, ProbeRequest, ProbeResult, ToProbe};
@@ -44,10 +44,10 @@ pub const RELAY: Target = Target {
 };
 
 fn run_json(bytes: &[u8]) {
-    for name in Order::NAMES {
-        if let Ok(order) = Order::read(name, bytes) {
+    for name in OperatorCommand::NAMES {
+        if let Ok(order) = OperatorCommand::read(name, bytes) {
             let (name, body) = order.request();
-            assert_eq!(Order::read(&name, body.as_bytes()).ok(), Some(order));
+            assert_eq!(OperatorCommand::read(&name, body.as_bytes()).ok(), Some(order));
         }
     }
     json::<api::FileRead>(bytes);

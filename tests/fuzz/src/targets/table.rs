@@ -1,4 +1,4 @@
-//! The table of operators' orders in its form on disk.
+//! The table of operators' commands in its form on disk.
 
 use hmac::{Hmac, KeyInit, Mac};
 use kodo_engine::codec::{COUNT_LIMIT, Codec, MAC};

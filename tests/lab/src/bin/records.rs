@@ -28,7 +28,7 @@ fn main() -> io::Result<()> {
     File::open("/data")?.sync_all()?;
     let listener = TcpListener::bind((Ipv4Addr::UNSPECIFIED, port))?;
     for stream in listener.incoming() {
-        // A client that disconnects is no error.
+        // A client that disconnects is not an error.
         let _ = accept(stream?);
     }
     Ok(())

@@ -65,7 +65,7 @@ fn serve(port: u16) -> io::Result<()> {
             kept.push(stream);
             continue;
         }
-        // A client that disconnects is no error.
+        // A client that disconnects is not an error.
         let _ = answer(stream, &hung);
     }
     Ok(())
@@ -84,7 +84,7 @@ fn pool(port: u16) -> io::Result<()> {
     };
     std::thread::scope(|scope| {
         for _ in 0..POOL {
-            // A client that disconnects is no error.
+            // A client that disconnects is not an error.
             scope
                 .spawn(|| listener.incoming().flatten().for_each(|stream| drop(converse(&stream))));
         }

@@ -1,6 +1,6 @@
 //! The life of a proxy's certificates from ACME.
 //!
-//! Concerns: `acme` `features/proxy` `helpers/proxy`
+//! Concerns: `acme` `features/proxy` `src/haproxy` `helpers/proxy`
 
 use std::fs;
 use std::process::Command;

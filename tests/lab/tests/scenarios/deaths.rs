@@ -1,6 +1,6 @@
 //! A machine, its kernel, PID 1 or its service fails.
 //!
-//! Concerns: `pid1/supervise` `pid1/watchdog` `helpers/feeder`
+//! Concerns: `pid1/supervise` `machine/watchdog` `helpers/feeder`
 
 use std::time::Duration;
 

@@ -1,6 +1,6 @@
 //! `kodo apply` with new versions of a container image, which umoci builds.
 //!
-//! Concerns: `commands/apply` `image/src/deploy` `helpers/files` `pid1/versions`
+//! Concerns: `commands/apply` `image/src/deploy` `helpers/files` `changes/versions`
 
 use std::process::{Child, Stdio};
 use std::time::{Duration, Instant};

@@ -1,6 +1,6 @@
 //! A gateway with a filter, NAT, IPv6, a TCP proxy and ACME at once.
 //!
-//! Concerns: `features/filter` `helpers/filter` `acme/src`
+//! Concerns: `features/filter` `src/nftables` `helpers/filter` `acme/src`
 
 use std::path::{Path, PathBuf};
 use std::sync::mpsc::{self, RecvTimeoutError::Timeout};

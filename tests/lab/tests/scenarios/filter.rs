@@ -1,6 +1,6 @@
 //! The packet filter, as nmap and an operator on the LAN see it.
 //!
-//! Concerns: `features/filter` `helpers/filter` `apply/lockout`
+//! Concerns: `features/filter` `src/nftables` `helpers/filter` `apply/lockout`
 
 use std::process::Command;
 use std::time::Duration;

@@ -1,6 +1,6 @@
 //! Boots `kodo.img` from a disk, a USB stick and a CD, by BIOS, by UEFI and with Secure Boot. Also
 //! tests which of its two slots starts, and updates of a slot. Each machine is a QEMU with only the
-//! medium and two network cards.
+//! medium and two NICs.
 //!
 //! Concerns: `image/src/disk` `slots`
 
@@ -104,7 +104,7 @@ impl Place {
         self.answers(self.start(Firmware::Bios, medium))
     }
 
-    /// Starts the machine. The node must identify itself by its network cards, and serve its page.
+    /// Starts the machine. The node must identify itself by its NICs, and serve its page.
     pub(crate) fn serves(&self, firmware: Firmware, medium: &str) {
         self.answers(self.start(firmware, medium));
     }
@@ -390,7 +390,7 @@ fn a_stick_that_was_left_in_the_machine_is_not_written_to() {
     assert!(std::fs::read(&stick).expect("a stick") == other, "it was written to");
 }
 
-/// The network cards were replaced, and the cluster file was not updated.
+/// The NICs were replaced, and the cluster file was not updated.
 #[test]
 #[ignore = "long"]
 fn a_machine_is_known_by_its_serial_number() {

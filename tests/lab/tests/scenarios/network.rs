@@ -68,7 +68,7 @@ impl Site {
         )
     }
 
-    /// Starts node `n` with only its network cards. With a `stranger`, the crossover card is
+    /// Starts node `n` with only its NICs. With a `stranger`, the crossover card is
     /// connected to that network instead, and is the first boot device.
     fn start(
         &self,

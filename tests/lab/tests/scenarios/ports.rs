@@ -1,6 +1,6 @@
 //! Ports other than a plain NIC: bonds, VLANs, several LANs, UDP heartbeats and DHCP.
 //!
-//! Concerns: `helpers/net` `pid1/ports` `pid1/nics` `dhcp` `node/network`
+//! Concerns: `helpers/net` `network/ports` `network/nics` `dhcp` `node/network`
 
 use std::time::Duration;
 

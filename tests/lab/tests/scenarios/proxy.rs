@@ -1,6 +1,6 @@
 //! A pair of reverse proxies in front of Linux hosts: a changed file, and a failover.
 //!
-//! Concerns: `features/proxy` `helpers/proxy`
+//! Concerns: `features/proxy` `src/haproxy` `helpers/proxy`
 
 use std::net::{Ipv4Addr, SocketAddr, SocketAddrV4};
 use std::sync::mpsc;

@@ -1,7 +1,7 @@
 //! Config updates of a running cluster with `kodo apply`: activated without a missed heartbeat, or
 //! refused without a change.
 //!
-//! Concerns: `commands/apply` `reload` `worker/src/reader`
+//! Concerns: `commands/apply` `file_change` `changes/cluster_file` `worker/src/reader`
 
 use std::path::Path;
 use std::time::{Duration, SystemTime};

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use kodo_config::secrets::{hex, parse_keys};
 use kodo_qemu::WitnessProgram;
-use kodo_sealed::manifest::AnyUpdate;
+use kodo_sealed::manifest::AnyChangeSet;
 use kodo_sealed::member_token;
 use kodo_tests_lab::hosts::{self, Host};
 use kodo_tests_lab::site::curl;
@@ -187,7 +187,9 @@ fn interrupted_rotation_finishes_and_leaves_an_old_disk_worthless() {
         site.distrusts_node2();
         let image = u64::from_str_radix(first["active"]["image"].as_str().expect("an image"), 16);
         let update = fetch().stdout;
-        assert!(!update.is_empty() && AnyUpdate::kept(update, &old, image.expect("hex")).is_err());
+        assert!(
+            !update.is_empty() && AnyChangeSet::kept(update, &old, image.expect("hex")).is_err()
+        );
         story.says(TWIN, "sealed for another image or other keys", began, BOOT);
     });
 

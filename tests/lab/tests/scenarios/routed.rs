@@ -1,6 +1,6 @@
 //! Routed VIPs behind Debian's FRR.
 //!
-//! Concerns: `bgp` `node/src/routes`
+//! Concerns: `bgp` `src/bird` `node/src/routes`
 
 use std::collections::BTreeSet;
 use std::net::{SocketAddr, TcpStream};

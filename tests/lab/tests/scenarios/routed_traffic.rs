@@ -1,6 +1,6 @@
 //! Routed VIPs with clients, and with real servers that a node can lose.
 //!
-//! Concerns: `bgp` `engine/servers`
+//! Concerns: `bgp` `src/bird` `engine/servers`
 
 use std::io::Read as _;
 use std::net::SocketAddr;

@@ -1,6 +1,6 @@
 //! keepalived in front of a server with its own configuration: the import does the old job.
 //!
-//! Concerns: `import/src/read/site` `pid1/files`
+//! Concerns: `import/src/read/site` `changes/files`
 
 use std::path::Path;
 use std::time::Duration;

@@ -1,6 +1,6 @@
-//! A node that stands still for a moment.
+//! A node that stalls for a moment.
 //!
-//! Concerns: `pid1/stalls` `engine/resume`
+//! Concerns: `machine/stalls` `engine/resume`
 
 use std::time::Duration;
 

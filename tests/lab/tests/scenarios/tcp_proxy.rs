@@ -1,6 +1,6 @@
 //! Proxies for TCP, in front of real servers.
 //!
-//! Concerns: `features/proxy` `helpers/proxy`
+//! Concerns: `features/proxy` `src/haproxy` `helpers/proxy`
 
 use std::process::Command;
 

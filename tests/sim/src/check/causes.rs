@@ -73,7 +73,7 @@ impl Causes {
         machine: &Machine,
     ) -> Found {
         let is_explained = if member == "data" {
-            // A mount may be overdue because its machine stood still.
+            // A mount may be overdue because its machine stalled.
             self.had(now, id, AT_ONCE, halts)
         } else if member.starts_with("web") || member == "agent" {
             let at = machine.exit_due_at.filter(|_| member == "web").unwrap_or(now);
@@ -88,7 +88,7 @@ impl Causes {
                             | Fault::Operator(_, Wish::Drill)
                     )
             })
-            // A demotion keeps its deadline while the machine stands still, and a kill follows.
+            // A demotion keeps its deadline while the machine stalls, and a kill follows.
             || machine.demoted_at.is_some_and(|at| {
                 self.had(now, id, AT_ONCE, halts) && self.had(at + AT_ONCE, id, AT_ONCE, halts)
             })

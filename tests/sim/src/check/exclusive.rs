@@ -126,7 +126,7 @@ impl Exclusive {
         self.all_reach_until = if all_reach { FOR_GOOD } else { self.all_reach_until.min(now) };
     }
 
-    /// Gives a machine that was paused a short time to notice. Its clocks stood still, so it trusts
+    /// Gives a machine that was paused a short time to notice. Its clocks stalled, so it trusts
     /// its lease to the end.
     pub(crate) fn ails(&mut self, now: At, id: usize, old: Ills, new: Ills) {
         self.silent_by[id] = new.stuck.then(|| now + self.bounds[id].lease + SLACK);

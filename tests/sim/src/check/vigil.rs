@@ -29,7 +29,7 @@ struct Watched {
     stuck: Option<At>,
     /// Since when it is paused, if it is.
     paused: At,
-    /// When it last stood still or was stuck.
+    /// When it last stalled or was stuck.
     halted: Option<At>,
 }
 

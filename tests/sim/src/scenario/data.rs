@@ -1,7 +1,7 @@
 //! A volume that two nodes mirror.
 //!
-//! The replication judges its data in every run: no acknowledged write is lost, no old copy is
-//! written to, and never two copies at once.
+//! The replication judges its data in every run: no acknowledged write is lost, no old replica is
+//! written to, and never two replicas at once.
 
 use super::draft::{Draft, ms, secs, timing};
 use super::{
@@ -33,11 +33,11 @@ pub(super) fn with_volume(draft: &mut Draft) {
     draft.plan.cluster.volume = true;
     // Longer than a volume may take to start.
     draft.plan.cluster.failure_timeout = secs(90);
-    // A group with a volume returns by itself only when its copy there is in sync.
+    // A group with a volume returns by itself only when its replica there is in sync.
     draft.plan.cluster.auto_failback = false;
 }
 
-/// Nothing passes between the two copies.
+/// Nothing passes between the two replicas.
 pub(super) fn unreplicated() -> Fault {
     let these = Part::only(0);
     let those = Part::only(1);
@@ -209,8 +209,8 @@ pub(super) const VOLUME_DECLARED_DEAD_RETURN: Scenario = Scenario {
     judge: promises_suffice,
 };
 
-/// The primary dies soon after it lost the other copy, while the other node may still take over. So
-/// it must not have written alone.
+/// The primary dies soon after it lost the other replica, while the other node may still take over.
+/// So it must not have written alone.
 pub(super) const VOLUME_EARLY_DEATH: Scenario = Scenario {
     name: "volume-early-death",
     make: |draft| {
@@ -238,8 +238,8 @@ pub(super) const VOLUME_NOT_IN_THE_WAY: Scenario = Scenario {
     judge: |plan, facts, _| held_by(facts, plan.healed - ms(100), Some(0)),
 };
 
-/// The primary loses the other copy, and a moment later everybody, while its lease still runs. The
-/// other node takes over by its right, so the first one must not have written alone.
+/// The primary loses the other replica, and a moment later everybody, while its lease still runs.
+/// The other node takes over by its right, so the first one must not have written alone.
 pub(super) const VOLUME_CUT_OFF: Scenario = Scenario {
     name: "volume-cut-off",
     make: |draft| {
@@ -283,7 +283,7 @@ pub(super) const VOLUME_DEATH_IN_A_MOVE: Scenario = Scenario {
 };
 
 /// The holder switched the other node off and went on alone. That one starts again, and still hears
-/// nobody. Its copy is old, so it switches nobody off.
+/// nobody. Its replica is old, so it switches nobody off.
 pub(super) const VOLUME_OLD_COPY_BOOTS: Scenario = Scenario {
     name: "volume-old-copy-boots",
     make: |draft| {
@@ -305,7 +305,7 @@ pub(super) const VOLUME_OLD_COPY_BOOTS: Scenario = Scenario {
 };
 
 /// Both lose their power at once. One of them returns much later: without a state partition, it
-/// cannot know that its copy is the newest.
+/// cannot know that its replica is the newest.
 pub(super) const VOLUME_BOTH_DARK: Scenario = Scenario {
     name: "volume-both-dark",
     make: |draft| {

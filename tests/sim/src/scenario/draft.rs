@@ -208,7 +208,7 @@ impl Draft {
         self.plan.episodes.push(Episode { from, until: from + lasts, fault });
     }
 
-    /// Adds an operator's order.
+    /// Adds an operator's command.
     pub(super) fn ask(&mut self, at: At, machine: usize, wish: Wish) {
         self.fault(at, Duration::ZERO, Fault::Operator(machine, wish));
     }

@@ -1,4 +1,4 @@
-//! Scenarios of more than two nodes in which machines die, restart, stand still, or leave by order;
+//! Scenarios of more than two nodes in which machines die, restart, stall, or leave by order;
 //! and of several groups.
 
 use super::draft::{ms, secs};
@@ -305,7 +305,7 @@ pub(super) const TAKEOVER_ANYWAY: Scenario = Scenario {
     },
 };
 
-/// The holder stands still, for less than a lease or for long.
+/// The holder stalls, for less than a lease or for long.
 pub(super) const STANDSTILL_MANY: Scenario = Scenario {
     name: "standstill-many",
     make: |draft| {

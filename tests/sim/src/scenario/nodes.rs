@@ -1,4 +1,4 @@
-//! Scenarios in which a machine dies, stands still, or leaves by order.
+//! Scenarios in which a machine dies, stalls, or leaves by order.
 
 use core::time::Duration;
 
@@ -24,7 +24,7 @@ pub(super) const POWER_LOSS: Scenario = Scenario {
     },
 };
 
-/// Whatever the policy, the standby's death is no reason to stop the group.
+/// Whatever the policy, the standby's death is not a reason to stop the group.
 pub(super) const STANDBY_LOSS: Scenario = Scenario {
     name: "standby-loss",
     make: |draft| {
@@ -115,7 +115,7 @@ fn while_still(draft: &mut Draft, fault: Fault) {
     draft.fault(at, lasts, fault);
 }
 
-/// Checks that a machine which stood still for longer than a takeover lost its group.
+/// Checks that a machine which stalled for longer than a takeover lost its group.
 fn judge_still(plan: &Plan, facts: &Facts, _: &Story) -> Judged {
     let episode = &plan.episodes[0];
     let bound = takeover_bound(plan);

@@ -55,7 +55,7 @@ fn apart(facts: &Facts, one: usize, other: usize) -> Judged {
 /// Checks that a group was started only while the one that it needs ran, as far as the nodes could
 /// know. That one's holder may have died within the last deadtime, or be behind a cut.
 fn in_order(plan: &Plan, facts: &Facts, first: usize, then: usize) -> Judged {
-    // A node that stands still carries a decision out later.
+    // A node that stalls carries a decision out later.
     let standstills = plan.episodes.iter().filter(|episode| {
         matches!(episode.fault, Fault::Pause(_) | Fault::Stall(_) | Fault::Stuck(_))
     });

@@ -2,7 +2,7 @@
 
 use core::time::Duration;
 
-use kodo_engine::limits::SERVERS_NEWS;
+use kodo_engine::limits::SERVER_STATE_DELAY;
 
 use super::draft::{Draft, ms, secs};
 use super::routed::{routed, router_delay, shared_is_served, waited_at_most};
@@ -41,7 +41,7 @@ pub(super) const SERVERS_CUT_OFF: Scenario = Scenario {
         draft.fault(at, secs(20), Fault::NoServers(0));
     },
     judge: |plan, facts, _| {
-        let bound = INTERVAL + 2 * TIMEOUT + POLL + SERVERS_NEWS + router_delay(plan);
+        let bound = INTERVAL + 2 * TIMEOUT + POLL + SERVER_STATE_DELAY + router_delay(plan);
         waited_at_most(plan, facts, bound + many_bound(plan))?;
         shared_is_served(facts, first_from(plan) + bound, Duration::MAX)
     },

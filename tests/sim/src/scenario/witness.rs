@@ -163,7 +163,7 @@ pub(super) const WITNESS_SWINGS: Scenario = Scenario {
     judge: promises_suffice,
 };
 
-/// Two halves of two nodes each, and a witness that speaks for one of them.
+/// Two halves of two nodes each, and a witness that votes for one of them.
 pub(super) const WITNESS_EVEN_SPLIT: Scenario = Scenario {
     name: "witness-even-split",
     make: |draft| {

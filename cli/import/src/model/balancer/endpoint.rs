@@ -53,7 +53,7 @@ impl Endpoint {
         }
     }
 
-    /// An empty port is no port, and so is 0.
+    /// An empty port is not a port, and so is 0.
     pub(crate) fn of(host: &str, written: &str) -> Result<Self, &'static str> {
         let address = match host.trim_matches(['[', ']']) {
             "localhost" => IpAddr::from([127, 0, 0, 1]),

@@ -5,7 +5,7 @@ use std::ops::RangeInclusive;
 
 use super::element::Element;
 use super::{Reader, SCORE_MAX, Settings, overlay, score, settings};
-use crate::model::agents::{is_secret, is_word, no_place, recipe, setting};
+use crate::model::agents::{AgentKind, is_secret, is_word, no_place, recipe, setting};
 use crate::model::draft::balancers;
 use crate::model::group::{Failback, Group, Member, Service};
 use crate::model::names::{is_in, quoted};
@@ -300,7 +300,7 @@ impl<'a> Reader<'a> {
             return Some(Member::Service(service));
         }
         let Some(recipe) = recipe(&agent) else {
-            let why = no_place(kind, is_script);
+            let why = no_place(kind, if is_script { AgentKind::Script } else { AgentKind::Ocf });
             self.lost(node, why);
             return None;
         };

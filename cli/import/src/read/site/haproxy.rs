@@ -7,6 +7,7 @@ use obsolete::{Rewrite, raw_words, rewrite};
 use super::{CONFINED, Site, host_and_ports, replaced};
 use crate::model::names::is_in;
 use crate::model::note::Place;
+use crate::read::site::Protocol;
 use crate::read::text::uncommented;
 use crate::read::tree::absolute;
 
@@ -211,7 +212,7 @@ fn add_bind(site: &mut Site<'_>, place: &Place, at: &str, is_udp: bool) {
         site.add_socket(without_family(at));
     } else if let (host, Some(ports)) = host_and_ports(without_family(at)) {
         let is_udp = is_udp || at.starts_with("quic") || at.starts_with("udp");
-        site.add_listener(place, host, ports, is_udp);
+        site.add_listener(place, host, ports, if is_udp { Protocol::Udp } else { Protocol::Tcp });
     }
 }
 

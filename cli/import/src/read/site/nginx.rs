@@ -7,6 +7,7 @@ use super::{CONFINED, Site, host_and_ports, replaced};
 use crate::model::names::is_in;
 use crate::model::note::Place;
 use crate::read::File;
+use crate::read::site::Protocol;
 use crate::read::tree::absolute;
 
 /// Directives that end with one of these name a file.
@@ -193,7 +194,7 @@ pub(super) fn adapt(site: &mut Site<'_>, path: &str) {
     }
     // No listener is known, so the `server` blocks must be in missing files. Assume port 80.
     if site.addresses.is_empty() && site.sockets.is_empty() && seen.has_http {
-        site.add_listener(&site.tree.read(path).0, "", (80, 80), false);
+        site.add_listener(&site.tree.read(path).0, "", (80, 80), Protocol::Tcp);
     }
     // The name of an `upstream` block is not a host.
     for (place, server) in seen.servers.iter().filter(|(_, name)| !seen.upstreams.contains(name)) {
@@ -330,7 +331,7 @@ fn adapt_file(site: &mut Site<'_>, seen: &mut Seen, path: &str, depth: usize) {
             }
             ('}', _) => {
                 if seen.blocks == ["http", "server"] && !seen.has_listen {
-                    site.add_listener(&place, "", (80, 80), false);
+                    site.add_listener(&place, "", (80, 80), Protocol::Tcp);
                 }
                 if seen.blocks.pop().as_deref() == Some("http") {
                     seen.has_http = true;
@@ -490,7 +491,11 @@ fn adapt_directive(
                 place,
                 host,
                 ports.unwrap_or((80, 80)),
-                rest.contains(&"udp") || rest.contains(&"quic"),
+                if rest.contains(&"udp") || rest.contains(&"quic") {
+                    Protocol::Udp
+                } else {
+                    Protocol::Tcp
+                },
             );
         }
         "client_max_body_size" => seen.takes_large_bodies = true,

@@ -3,6 +3,7 @@
 use super::{CONFINED, Site, replaced};
 use crate::model::names::is_in;
 use crate::model::note::Place;
+use crate::read::site::Protocol;
 use crate::read::text::uncommented;
 
 const FILES: &str =
@@ -78,7 +79,7 @@ pub(super) fn adapt(site: &mut Site<'_>, main: &str) {
         let (host, port) = written.split_once('@').unwrap_or((written, ""));
         let port = port.parse().unwrap_or(site.port);
         on_loopback |= port == site.port && is_in("0.0.0.0 127.0.0.1 lo", host);
-        site.add_listener(place, host, (port, port), false);
+        site.add_listener(place, host, (port, port), Protocol::Tcp);
     }
     if !on_loopback {
         text += "    interface: 127.0.0.1   # kodo: for the node's health check\n";

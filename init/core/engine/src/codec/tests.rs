@@ -59,8 +59,8 @@ fn core() -> Core {
     }
 }
 
-fn hears() -> Hears {
-    Hears {
+fn hears() -> Echo {
+    Echo {
         node: NodeId(1),
         boot: 0xfedc_ba98_7654_3210,
         heard: 998,
@@ -194,7 +194,7 @@ fn the_floor_holds_for_the_largest_values() {
         groups: [group; limits::GROUPS].into_iter().collect(),
         ..core()
     };
-    let echo = Hears {
+    let echo = Echo {
         node: NodeId(31),
         heard: most,
         granted: most,
@@ -272,9 +272,9 @@ fn authentic_bodies_out_of_range_are_malformed() {
         assert_eq!(codec().open(&frame), Err(Reject::Malformed), "{core:?}");
     }
     let echoes = [
-        Hears { node: NodeId(2), ..hears() },
-        Hears { heard: COUNT_LIMIT, ..hears() },
-        Hears { granted: 999, ..hears() },
+        Echo { node: NodeId(2), ..hears() },
+        Echo { heard: COUNT_LIMIT, ..hears() },
+        Echo { granted: 999, ..hears() },
     ];
     for echo in echoes {
         let frame = codec().seal(&core(), [echo].into_iter(), [].into_iter(), limits::FRAME);
@@ -337,10 +337,10 @@ proptest! {
     }
 
     #[test]
-    fn what_is_sealed_is_opened(seq in 1..COUNT_LIMIT, boot in any::<u64>(), heard in 0..COUNT_LIMIT, echoes in 0usize..4, wishes in 0usize..4, budget in floor(1, 1)..limits::FRAME) {
+    fn what_is_sealed_is_opened(seq in 1..COUNT_LIMIT, boot in any::<u64>(), heard in 0..COUNT_LIMIT, echoes in 0usize..4, settings in 0usize..4, budget in floor(1, 1)..limits::FRAME) {
         let core = Core { seq, boot, ..core() };
-        let echo = Hears { heard, granted: heard / 2, boot, ..hears() };
-        let frame = codec().seal(&core, core::iter::repeat_n(echo, echoes), core::iter::repeat_n(register(), wishes), budget);
+        let echo = Echo { heard, granted: heard / 2, boot, ..hears() };
+        let frame = codec().seal(&core, core::iter::repeat_n(echo, echoes), core::iter::repeat_n(register(), settings), budget);
         prop_assert!(frame.len() <= budget);
         let beat = codec().open(&frame).expect("our own");
         prop_assert_eq!(beat.core, core);

@@ -21,12 +21,12 @@ use crate::witness::{Answer, Client, Holder, Reach, Word};
 pub(super) struct Witness {
     client: Client,
     asked_at: Now,
-    told: Unhashed<Told>,
+    logged: Unhashed<Logged>,
 }
 
 /// What was logged about the witness.
 #[derive(Clone, Debug, Default)]
-struct Told {
+struct Logged {
     answers: Option<bool>,
     /// The newest logged answer.
     reported: Option<(Word, Option<Holder>, Now)>,
@@ -42,7 +42,7 @@ impl Witness {
         Some(Witness {
             client: Client::new(config.cluster_id, key, config.me, boot, wait),
             asked_at: Now::ZERO,
-            told: Unhashed::default(),
+            logged: Unhashed::default(),
         })
     }
 
@@ -82,14 +82,14 @@ impl Engine {
     fn record_round_trip(&mut self, now: Now, round_trip: Now) {
         let longest = self.config.timing.lease.saturating_sub(self.config.timing.keepalive) * 3 / 4;
         if let Some(witness) = &mut self.witness {
-            let since = witness.told.slow.map_or(now, |(since, _)| since);
-            witness.told.slow = (round_trip > longest).then_some((since, round_trip));
+            let since = witness.logged.slow.map_or(now, |(since, _)| since);
+            witness.logged.slow = (round_trip > longest).then_some((since, round_trip));
         }
     }
 
     /// The round trip to the witness, if it has been too long to sustain a lease for a while.
     pub fn slow_witness(&self, now: Now) -> Option<Now> {
-        let (since, round_trip) = self.witness.as_ref()?.told.slow?;
+        let (since, round_trip) = self.witness.as_ref()?.logged.slow?;
         (now >= since + limits::WITNESS_SLOW).then_some(round_trip)
     }
 
@@ -105,10 +105,10 @@ impl Engine {
         let (answers, silent) = match client.reach(now) {
             Reach::Since(_) => (true, None),
             Reach::LostSince(at) => (false, Some(now - at)),
-            Reach::Never if now - self.began <= client.patience() => return,
+            Reach::Never if now - self.began <= client.timeout() => return,
             Reach::Never => (false, None),
         };
-        if witness.told.answers.replace(answers) != Some(answers) {
+        if witness.logged.answers.replace(answers) != Some(answers) {
             self.outbox.log(Event::Witness { yes: answers, silent });
         }
     }
@@ -116,7 +116,7 @@ impl Engine {
     /// When to ask again between two keepalives, because frozen writes wait for the answer.
     pub(super) fn extra_question(&self) -> Option<Now> {
         let witness = self.witness.as_ref().filter(|_| self.is_witness_awaited())?;
-        Some(witness.asked_at + self.config.timing.keepalive / limits::EXTRA_BEATS)
+        Some(witness.asked_at + self.config.timing.keepalive / limits::EXTRA_HEARTBEATS)
     }
 
     /// Encodes the question that goes out now.
@@ -173,8 +173,8 @@ impl Engine {
         let now = self.schedule.now;
         let is_leased = |node: NodeId| self.reported(node).is_some_and(|report| report.leased);
         // If the witness is down, the others' leases have ended by then, and their reports say so.
-        let patience = self.config.timing.lease + self.config.timing.deadtime;
-        let is_silent = |client: &Client| client.newest().is_none_or(|(_, at)| now > at + patience);
+        let timeout = self.config.timing.lease + self.config.timing.deadtime;
+        let is_silent = |client: &Client| client.newest().is_none_or(|(_, at)| now > at + timeout);
         self.witness().is_some_and(is_silent)
             && !self.is_clone(id)
             && !self.holds_lease(now)
@@ -223,14 +223,14 @@ impl Engine {
             return;
         }
         let node = |holder: Option<Holder>| holder.map(|holder| holder.node);
-        let before = witness.told.reported.replace((word, holder, now));
+        let before = witness.logged.reported.replace((word, holder, now));
         let news = before.is_none_or(|(old, by, at)| {
             discriminant(&old) != discriminant(&word)
                 || node(by) != node(holder)
                 || now - at > limits::REJECT_LOG
         });
         if news {
-            self.outbox.log(Event::WitnessSaid { word, holder });
+            self.outbox.log(Event::WitnessAnswered { word, holder });
         }
     }
 
@@ -241,8 +241,8 @@ impl Engine {
         let Some(witness) = self.witness.as_mut().filter(|_| !harmless) else {
             return;
         };
-        if witness.told.rejected.is_none_or(|at| now - at >= limits::REJECT_LOG) {
-            witness.told.rejected = Some(now);
+        if witness.logged.rejected.is_none_or(|at| now - at >= limits::REJECT_LOG) {
+            witness.logged.rejected = Some(now);
             let total = self.rejects.counters.of(reject);
             self.outbox.log(Event::WitnessRejected { reject, total });
         }

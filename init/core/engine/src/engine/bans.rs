@@ -13,7 +13,7 @@ use crate::surface::{Event, MemberState, Phase};
 use crate::types::{GroupId, Now};
 
 impl Engine {
-    /// Takes the news that a cluster file or the files of a resource were replaced. Earlier
+    /// Records that a cluster file or the files of a resource were replaced. Earlier
     /// failures say nothing about the new files, so their counts and bans end.
     pub fn handle_new_files(&mut self, now: Now) {
         self.enter(now);

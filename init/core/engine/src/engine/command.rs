@@ -1,7 +1,7 @@
 //! Handles operators' commands.
 //!
-//! Owns the checks before an order is accepted. An accepted order becomes a register that spreads
-//! with the heartbeats. Placement decides what follows from it.
+//! Owns the checks before a command is accepted. An accepted command becomes a register that
+//! spreads with the heartbeats. Placement decides what follows from it.
 
 use super::Engine;
 use crate::operator::{Key, ONCE};
@@ -9,7 +9,7 @@ use crate::surface::{Ack, Command, Event, Gone, MemberState, Refusal};
 use crate::types::{GroupId, NodeId, NodeSet, Now};
 
 impl Engine {
-    /// Takes an operator's order.
+    /// Takes an operator's command.
     ///
     /// # Errors
     /// The reason for the refusal. Nothing has changed then.
@@ -33,7 +33,7 @@ impl Engine {
         taken.map(|()| ack)
     }
 
-    /// Writes an operator's order into its register, newer than any known one.
+    /// Writes an operator's command into its register, newer than any known one.
     pub(super) fn order(&mut self, key: Key, value: u32) {
         self.registers.write(key, value, self.views.epoch(), self.config.me);
     }
@@ -63,7 +63,7 @@ impl Engine {
                 self.known_node(node)?;
                 self.known_group(group)?;
                 self.may_move(group, node)?;
-                // Newer than every tenure, so that the order outdates the present one.
+                // Newer than every tenure, so that the command outdates the present one.
                 self.views.next_epoch();
                 let key = Key::Prefer(self.registers.tag(group));
                 self.order(key, u32::from(node.0) | if once { ONCE } else { 0 });
@@ -150,7 +150,7 @@ impl Engine {
         }
         let banned = self.is_banned_on(node, group);
         let unfit = self.config.promoted(group).is_some() && self.fitness(node, group).is_none();
-        let old = !self.old_copies(group, NodeSet::only(node)).is_empty();
+        let old = !self.old_replicas(group, NodeSet::only(node)).is_empty();
         if banned || unfit || old || self.registers.standby(node) {
             Err(Refusal::NotEligible)
         } else {

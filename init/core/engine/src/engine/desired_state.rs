@@ -49,7 +49,7 @@ impl Engine {
             None => Desired::AsIs,
             // This plan is older than the ban. The coordinator makes a new one.
             Some(line)
-                if line.nodes.contains(me) && (self.is_barred(id) || self.is_copy_old(id)) =>
+                if line.nodes.contains(me) && (self.is_barred(id) || self.is_replica_old(id)) =>
             {
                 Desired::AsIs
             }
@@ -73,7 +73,7 @@ impl Engine {
             && is_free
             && !self.is_parting(id)
             && !self.is_barred(id)
-            && !self.is_copy_old(id)
+            && !self.is_replica_old(id)
             && !matches!(self.needs(id), Needs::Missing(_));
         if resumes { Desired::Run(Cause::Failover) } else { Desired::AsIs }
     }

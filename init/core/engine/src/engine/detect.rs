@@ -4,7 +4,7 @@
 //! node's own loop ran. The next stage removes nodes from the view, with evidence.
 
 use super::Engine;
-use super::health::Wellness;
+use super::health::HealthMonitor;
 use super::outbox::Queued;
 use crate::codec::{Acceptance, Standing};
 use crate::flood::Flood;
@@ -12,7 +12,7 @@ use crate::limits;
 use crate::pauses::Pauses;
 use crate::peer::Peer;
 use crate::schedule::Timer;
-use crate::surface::{Event, Evidence, Gone, MemberState, PathState, Sight};
+use crate::surface::{Event, Evidence, Gone, MemberState, PathEvidence, PathState};
 use crate::twin::{Change, Twin};
 use crate::types::{BootId, NodeId, Now, PathId};
 use crate::unhashed::Unhashed;
@@ -25,7 +25,7 @@ pub(super) struct Detection {
     pub(super) clients: [Clients; limits::NODES],
     pub(super) exits: [Exits; limits::NODES],
     pub(super) twin: Twin,
-    pub(super) wellness: Wellness,
+    pub(super) health_monitor: HealthMonitor,
     pub(super) flood: Flood,
     pub(super) pauses: Unhashed<Pauses>,
     /// State of each path towards each peer, as last logged.
@@ -47,7 +47,7 @@ pub(super) struct Clients {
     pub(super) reachable: Option<bool>,
     pub(super) found_since: Option<Now>,
     pub(super) lost_since: Option<Now>,
-    pub(super) wavered: Option<Now>,
+    pub(super) flapped_at: Option<Now>,
     /// Its last two losses were close together.
     pub(super) flaps: bool,
     /// How often in a row it lost its clients or returned from outside the view, and when last.
@@ -86,7 +86,7 @@ impl Detection {
             exits: Default::default(),
             twin: Twin::default(),
             pauses: Unhashed::default(),
-            wellness: Wellness::default(),
+            health_monitor: HealthMonitor::default(),
             flood: Flood::default(),
             shown: Unhashed([[PathState::Down; limits::PATHS]; limits::NODES]),
             doubted: Unhashed([[None; limits::PATHS]; limits::NODES]),
@@ -236,18 +236,18 @@ impl Engine {
 
     /// The present observations of a peer, for the timeline.
     pub(super) fn evidence(&self, now: Now, peer: NodeId, gone: Gone) -> Evidence {
-        let mut paths = [Sight::Elsewhere; limits::PATHS];
+        let mut paths = [PathEvidence::Elsewhere; limits::PATHS];
         for (n, path) in self.config.paths.iter().enumerate() {
             if !path.ends.contains(peer) || !path.ends.contains(self.config.me) {
                 continue;
             }
             paths[n] = match self.sense(now, peer, PathId::from_index(n)) {
-                _ if !self.detection.carriers[n].up => Sight::NoCarrier,
+                _ if !self.detection.carriers[n].up => PathEvidence::NoCarrier,
                 // A short deadtime ends before a path counts as down.
-                PathState::Up if self.alive(peer).is_none() => Sight::Silent,
-                PathState::Up => Sight::Up,
-                PathState::OneWay => Sight::OneWay,
-                PathState::Down => Sight::Silent,
+                PathState::Up if self.alive(peer).is_none() => PathEvidence::Silent,
+                PathState::Up => PathEvidence::Up,
+                PathState::OneWay => PathEvidence::OneWay,
+                PathState::Down => PathEvidence::Silent,
             };
         }
         let silent = self.incarnation(peer).map(|incarnation| incarnation.silence(now));
@@ -340,15 +340,16 @@ impl Engine {
             clients.found_since = (reachable == Some(true)).then_some(now);
             clients.lost_since = (reachable == Some(false)).then_some(now);
             if before.reachable == Some(true) && reachable == Some(false) {
-                clients.flaps = before.wavered.is_some_and(|at| now < at + limits::DAMPING_LONGEST);
-                clients.wavered = Some(now);
+                clients.flaps =
+                    before.flapped_at.is_some_and(|at| now < at + limits::DAMPING_LONGEST);
+                clients.flapped_at = Some(now);
                 clients.count_dropout(now);
             } else if returns {
                 clients.count_dropout(now);
             }
             self.schedule.look_again();
             if node == me {
-                self.beats.urge();
+                self.heartbeats.urge();
                 let ping = self.ping_age(now);
                 let yes = reachable == Some(true);
                 // A node that has just booted was never reachable, so that is not logged.

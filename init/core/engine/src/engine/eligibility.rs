@@ -1,6 +1,6 @@
 //! Who may be in a view, and who coordinates.
 //!
-//! The members of a view have enough votes (or the arbiter speaks for them), and all hear each
+//! The members of a view have enough votes (or the arbiter votes for them), and all hear each
 //! other. A silent member is left out, and so is one that others do not hear. A node that has just
 //! booted is held back first. [`super::agree`] proposes and installs views.
 
@@ -9,7 +9,7 @@ use heapless::Vec;
 use super::Engine;
 use crate::codec::{Acceptance, Standing};
 use crate::limits;
-use crate::membership::{self, Authority, Voice};
+use crate::membership::{self, Authority, Participant};
 use crate::peer::Incarnation;
 use crate::schedule::Timer;
 use crate::surface::{Event, Gone, MemberState};
@@ -19,9 +19,9 @@ impl Engine {
     /// Whether this observer may become a member. It is held back for W after boot, until the
     /// grants that an earlier incarnation gave and forgot have ended. It also waits until clients
     /// reach it and its state partition is read, but no longer than `linkwait`. So the first
-    /// placement neither passes over a node whose network card is slower than the other's, nor
-    /// ignores the orders from before a loss of power. While its resources' files are being loaded,
-    /// it waits in any case.
+    /// placement neither passes over a node whose NIC is slower than the other's, nor
+    /// ignores the commands from before a loss of power. While its resources' files are being
+    /// loaded, it waits in any case.
     pub(super) fn is_ready(&self, now: Now) -> bool {
         let hold_back = self.held_back();
         self.role() == MemberState::Observer
@@ -33,7 +33,7 @@ impl Engine {
                 || (now >= hold_back && self.reaches_clients(now) && !self.partition.is_unread()))
     }
 
-    /// Takes the news that the files of this node's resources are being loaded, or no longer are.
+    /// Records that the files of this node's resources are being loaded, or no longer are.
     /// Meanwhile an observer does not become a member, so no group is placed on it. The caller
     /// limits the time.
     pub fn handle_loading(&mut self, now: Now, loading: bool) {
@@ -54,7 +54,7 @@ impl Engine {
             let incarnation = self.alive(node);
             incarnation.map_or(Now::ZERO, |incarnation| incarnation.reported.bound)
         };
-        let foreign = self.update.other_file.iter().map(bound).max();
+        let foreign = self.file_change.other_file.iter().map(bound).max();
         self.grants.longest.max(foreign.unwrap_or(Now::ZERO))
     }
 
@@ -129,7 +129,7 @@ impl Engine {
     /// The coordinator among the nodes that take part and could have enough votes. A node that
     /// hears too few others never coordinates.
     pub(super) fn coordinator(&self, now: Now) -> Option<NodeId> {
-        let me = self.takes_part(now).then_some(Voice {
+        let me = self.takes_part(now).then_some(Participant {
             node: self.config.me,
             view: self.view(),
             leased: self.holds_lease(now),
@@ -143,14 +143,15 @@ impl Engine {
                 && !self.passes_over(node)
                 && confirmed(incarnation)
                 && self.size.accepts(incarnation.reported.terms))
-            .then_some(Voice {
+            .then_some(Participant {
                 node,
                 view: incarnation.reported.view,
                 leased: incarnation.reported.leased,
                 alone: incarnation.reported.alone,
             })
         });
-        let mut voices: Vec<Voice, { limits::NODES }> = me.into_iter().chain(others).collect();
+        let mut voices: Vec<Participant, { limits::NODES }> =
+            me.into_iter().chain(others).collect();
         let mesh = self.neighbours();
         while let Some(first) = membership::coordinator(voices.iter().copied()) {
             if self.could_lead(first, &mesh) {

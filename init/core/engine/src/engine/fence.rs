@@ -62,7 +62,7 @@ impl Engine {
     /// `peer` cannot be serving because this node holds a group or has all current data.
     pub(super) fn may_power_off(&self, peer: NodeId) -> bool {
         let has_all_data =
-            self.exclusive_groups().map(|id| self.has_only_copy(id)).min() == Some(true);
+            self.exclusive_groups().map(|id| self.has_only_current_replica(id)).min() == Some(true);
         !self.views.joined_at(peer).is_zero() || self.holds_any() || has_all_data
     }
 
@@ -77,7 +77,7 @@ impl Engine {
         let groups = || self.exclusive_groups();
         let is_fit = self.holds_any()
             && !self.is_cut_off(me)
-            && !groups().any(|id| theirs(id) && !self.may_have_current_copy(me, id));
+            && !groups().any(|id| theirs(id) && !self.may_have_current_replica(me, id));
         let is_down = |id: GroupId| {
             last.and_then(|reported| reported.groups[id.index()]?.assigned)
                 .is_some_and(|line| line.nodes.is_empty())

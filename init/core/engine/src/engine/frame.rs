@@ -6,10 +6,10 @@
 use super::Engine;
 use super::outbox::Queued;
 use crate::claims::Hold;
-use crate::codec::{Beat, Standing};
+use crate::codec::{Heartbeat, Standing};
 use crate::group::Member;
 use crate::membership::Authority;
-use crate::peer::{Arrival, Audition, Reported, Standpoint};
+use crate::peer::{Arrival, CandidateFrame, FrameKind, Reported};
 use crate::surface::{Event, Gone, Reject};
 use crate::types::{BootId, GroupId, NodeId, NodeSet, Now, PathId};
 use crate::{limits, operator, sends};
@@ -67,22 +67,22 @@ impl Engine {
     }
 
     /// When this node sent what a heartbeat echoes, if that was within deadtime. Then it is fresh.
-    fn fresh_echo(&self, now: Now, beat: &Beat) -> Option<Now> {
+    fn fresh_echo(&self, now: Now, beat: &Heartbeat) -> Option<Now> {
         let echo = beat.echo(self.config.me, self.boot);
-        let sent = echo.and_then(|echo| self.beats.sends.time_of(echo.heard));
+        let sent = echo.and_then(|echo| self.heartbeats.sends.time_of(echo.heard));
         sent.filter(|sent| now - *sent <= self.config.timing.deadtime)
     }
 
-    fn hear_own_name(&mut self, now: Now, path: PathId, beat: &Beat) -> Reject {
+    fn hear_own_name(&mut self, now: Now, path: PathId, beat: &Heartbeat) -> Reject {
         if beat.boot() == self.boot {
             return Reject::Own;
         }
-        let audition = self.detection.twin.hear(now, path, beat.boot(), beat.core.seq);
+        let judge_candidate = self.detection.twin.hear(now, path, beat.boot(), beat.core.seq);
         let patience = 2 * self.config.timing.deadtime;
-        match audition {
-            Audition::Late => Reject::Stale,
-            Audition::Replayed => Reject::Replayed,
-            Audition::Heard { .. } if self.fresh_echo(now, beat).is_some() => {
+        match judge_candidate {
+            CandidateFrame::Late => Reject::Stale,
+            CandidateFrame::Replayed => Reject::Replayed,
+            CandidateFrame::Heard { .. } if self.fresh_echo(now, beat).is_some() => {
                 self.detection.twin.confirm(
                     now,
                     beat.boot(),
@@ -92,7 +92,7 @@ impl Engine {
                 self.report_twin(now, self.config.me, self.boot, beat);
                 Reject::Twin
             }
-            Audition::Heard { since } => {
+            CandidateFrame::Heard { since } => {
                 if now - since > patience {
                     self.report_reject(now, Reject::Stale, path);
                 }
@@ -103,7 +103,7 @@ impl Engine {
 
     /// Checks that an authentic heartbeat of a peer is fresh, and neither replayed nor from a
     /// second machine with that name. Accepts its content if it is new.
-    fn hear_peer(&mut self, now: Now, path: PathId, beat: &Beat) -> Result<Heard, Reject> {
+    fn hear_peer(&mut self, now: Now, path: PathId, beat: &Heartbeat) -> Result<Heard, Reject> {
         let sender = beat.core.sender;
         let arrival = Arrival {
             now,
@@ -136,33 +136,33 @@ impl Engine {
             self.detection.flood.handle_gap(now);
         }
         match standpoint {
-            Standpoint::News
-            | Standpoint::First
-            | Standpoint::Restarted { .. }
-            | Standpoint::Replaced { .. } => {
+            FrameKind::News
+            | FrameKind::First
+            | FrameKind::Restarted { .. }
+            | FrameKind::Replaced { .. } => {
                 self.believe(&arrival, beat, standpoint);
                 Ok(Heard { sender, is_repeat: false })
             }
-            Standpoint::Echo => Ok(Heard { sender, is_repeat: is_punctual }),
-            Standpoint::Stale { doubtful } => {
+            FrameKind::Echo => Ok(Heard { sender, is_repeat: is_punctual }),
+            FrameKind::Stale { doubtful } => {
                 // Answer soon: the echo makes the sender's next heartbeat fresh.
                 let settled = self.incarnation(sender).is_some_and(|incarnation| !incarnation.late);
                 if !settled {
-                    self.beats.urge();
+                    self.heartbeats.urge();
                 }
                 if doubtful {
                     self.report_reject(now, Reject::Stale, path);
                 }
                 Err(Reject::Stale)
             }
-            Standpoint::Late => Err(Reject::Stale),
-            Standpoint::Replayed { deep } => {
+            FrameKind::Late => Err(Reject::Stale),
+            FrameKind::Replayed { deep } => {
                 if deep {
                     self.report_reject(now, Reject::Replayed, path);
                 }
                 Err(Reject::Replayed)
             }
-            Standpoint::Twin { kept } => {
+            FrameKind::Twin { kept } => {
                 self.report_twin(now, sender, kept, beat);
                 Err(Reject::Twin)
             }
@@ -185,7 +185,7 @@ impl Engine {
     }
 
     /// Takes over the content of a fresh heartbeat, and handles its immediate consequences.
-    fn believe(&mut self, arrival: &Arrival, beat: &Beat, standpoint: Standpoint) {
+    fn believe(&mut self, arrival: &Arrival, beat: &Heartbeat, standpoint: FrameKind) {
         let now = arrival.now;
         let sender = beat.core.sender;
         let registers = &self.registers;
@@ -206,7 +206,7 @@ impl Engine {
         let gone = &mut self.grants.absent[sender.index()].gone;
         *gone = gone.filter(|(gone, _)| !matches!(gone, Gone::DeclaredDead | Gone::Fenced));
         match (standpoint, before) {
-            (Standpoint::Restarted { old, silent }, _) => {
+            (FrameKind::Restarted { old, silent }, _) => {
                 self.grants.prove_gone(now, sender, Gone::Restarted);
                 self.end_lending(sender);
                 self.outbox.log(Event::Restarted {
@@ -221,7 +221,7 @@ impl Engine {
                 }
                 self.changed();
             }
-            (Standpoint::News, Some(before)) => {
+            (FrameKind::News, Some(before)) => {
                 if before.late {
                     self.outbox.log(Event::Back { peer: sender, silent: before.silent });
                     self.changed();
@@ -248,7 +248,7 @@ impl Engine {
     /// Confirms a holder's heartbeat at once if the holder's lease is too short to wait for this
     /// node's next one. A serial line carries no answer while the holder hears this node on two
     /// other paths; two, because one of them may fail.
-    fn answer(&mut self, beat: &Beat) {
+    fn answer(&mut self, beat: &Heartbeat) {
         let incarnation = self.incarnation(beat.core.sender);
         let holds = incarnation.is_some_and(|incarnation| incarnation.reported.holds_any());
         if !holds || !self.wants_answers() || sends::is_answer(beat.core.seq) {
@@ -260,11 +260,11 @@ impl Engine {
             |paths: &mut dyn Iterator<Item = PathId>| paths.fold(0, |all, path| all | 1 << path.0);
         let wide = mask(&mut self.own_paths().filter(|own| !self.is_narrow(*own)));
         let spares = (wide & heard).count_ones() >= 2;
-        self.beats.answer(if spares { wide } else { u8::MAX });
+        self.heartbeats.answer(if spares { wide } else { u8::MAX });
     }
 
-    /// Takes over epochs, tenures and operators' orders, which spread with every fresh heartbeat.
-    fn learn(&mut self, beat: &Beat) {
+    /// Takes over epochs, tenures and operators' commands, which spread with every fresh heartbeat.
+    fn learn(&mut self, beat: &Heartbeat) {
         let sender = beat.core.sender;
         let foreign = beat.core.view != self.view();
         self.views.see(beat.core.epoch);
@@ -321,7 +321,7 @@ impl Engine {
         }
     }
 
-    fn report_twin(&mut self, now: Now, node: NodeId, kept: BootId, beat: &Beat) {
+    fn report_twin(&mut self, now: Now, node: NodeId, kept: BootId, beat: &Heartbeat) {
         if self.rejects.may_log(now, Reject::Twin) {
             self.outbox.log(Event::Twin { node, kept, refused: beat.boot() });
         }

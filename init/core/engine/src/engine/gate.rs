@@ -7,7 +7,7 @@
 //! confirmation resets the machine only if a resource without a closed gate may still act.
 //!
 //! A node that need not ask anybody has a lease that never ends, so its gates have no deadline of
-//! their own. Each tick that feeds the watchdog extends them by L. If the loop stood still for
+//! their own. Each tick that feeds the watchdog extends them by L. If the loop stalled for
 //! longer than that, the gates are closed, and another node may have taken over unheard. Then the
 //! gates stay closed until every other node is heard again, or for deadtime, after which silent
 //! nodes count as dead.
@@ -26,12 +26,12 @@ use crate::types::{GroupId, Now, ResourceId};
 #[derive(Clone, Debug, Hash)]
 pub(super) struct Gates {
     /// By resource. `None` before the first deadline.
-    told: Vec<Option<Now>, { limits::RESOURCES }>,
+    last_deadlines: Vec<Option<Now>, { limits::RESOURCES }>,
     /// Until when ticks have extended the gates of a lease that never ends.
     pub(super) earned: Now,
     /// The last tick in which every stage ran.
     pub(super) ticked: Now,
-    /// When the loop ran again after it had stood still for too long.
+    /// When the loop ran again after it had stalled for too long.
     doubted: Option<Now>,
     /// The kernel has gates, so a resource behind a closed one is certainly silent.
     pub(super) works: bool,
@@ -40,7 +40,7 @@ pub(super) struct Gates {
 impl Gates {
     pub(super) fn new(config: &Config, now: Now) -> Gates {
         Gates {
-            told: config.resources.iter().map(|_| None).collect(),
+            last_deadlines: config.resources.iter().map(|_| None).collect(),
             earned: now,
             ticked: now,
             doubted: None,
@@ -50,11 +50,11 @@ impl Gates {
 
     /// Forgets the deadline of a resource that was redefined under its old name.
     pub(super) fn adopt(&mut self, old: &Config, new: &Config) {
-        self.told.resize(new.resources.len(), None).expect("both have the same capacity");
+        self.last_deadlines.resize(new.resources.len(), None).expect("both have the same capacity");
         let both = old.resources.iter().zip(&new.resources);
-        for (told, (was, is)) in self.told.iter_mut().zip(both) {
+        for (last_deadlines, (was, is)) in self.last_deadlines.iter_mut().zip(both) {
             if (&was.name, was.spec_hash) != (&is.name, is.spec_hash) {
-                *told = None;
+                *last_deadlines = None;
             }
         }
     }
@@ -150,16 +150,16 @@ impl Engine {
     }
 
     pub(super) fn close_gate(&mut self, now: Now, resource: ResourceId) {
-        if self.gates.told[resource.index()].is_none_or(|until| until > now) {
+        if self.gates.last_deadlines[resource.index()].is_none_or(|until| until > now) {
             self.set_gate(resource, now);
         }
     }
 
     fn set_gate(&mut self, resource: ResourceId, until: Now) {
-        let told = &mut self.gates.told[resource.index()];
+        let last_deadlines = &mut self.gates.last_deadlines[resource.index()];
         let gated = self.config.exclusivity(resource).is_gated();
-        if gated && *told != Some(until) {
-            *told = Some(until);
+        if gated && *last_deadlines != Some(until) {
+            *last_deadlines = Some(until);
             self.outbox.push(Queued::Gate(resource, until));
         }
     }

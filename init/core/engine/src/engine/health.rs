@@ -1,10 +1,10 @@
 //! This node's health: readings in, a damped value for the others out.
 //!
-//! A reading counts once it has been as bad for [`limits::ILL_AFTER`], or as good for
-//! [`limits::WELL_AFTER`]. Without a reading for [`limits::READING`], the node counts as healthy. A
-//! node whose readings flap is ill until they are quiet. The cluster file says how a group treats
-//! an ill node, and placement follows it. Readings come from outside, and say nothing about whether
-//! clients reach the node.
+//! A reading counts once it has been as bad for [`limits::UNHEALTHY_AFTER`], or as good for
+//! [`limits::HEALTHY_AFTER`]. Without a reading for [`limits::READING`], the node counts as
+//! healthy. A node whose readings flap is unhealthy until they are quiet. The cluster file says how
+//! a group treats an unhealthy node, and placement follows it. Readings come from outside, and say
+//! nothing about whether clients reach the node.
 
 use super::Engine;
 use crate::limits;
@@ -13,7 +13,7 @@ use crate::surface::{Event, Health};
 use crate::types::{NodeId, Now};
 
 #[derive(Clone, Copy, Debug, Default, Hash)]
-pub(super) struct Wellness {
+pub(super) struct HealthMonitor {
     /// The last reading, and its time.
     reading: Health,
     read_at: Option<Now>,
@@ -23,7 +23,7 @@ pub(super) struct Wellness {
     doubt: Option<(Health, Now)>,
 }
 
-impl Wellness {
+impl HealthMonitor {
     /// Takes a reading.
     fn read(&mut self, now: Now, health: Health) {
         self.reading = health;
@@ -48,7 +48,7 @@ impl Wellness {
             Some((health, since)) if !worse && health < self.reported => (health.max(read), since),
             _ => (read, now),
         };
-        let wait = if worse { limits::ILL_AFTER } else { limits::WELL_AFTER };
+        let wait = if worse { limits::UNHEALTHY_AFTER } else { limits::HEALTHY_AFTER };
         if now >= since + wait {
             self.reported = health;
             self.doubt = None;
@@ -65,17 +65,17 @@ impl Engine {
     /// [`limits::READING`], or it expires.
     pub fn handle_health(&mut self, now: Now, health: Health) {
         self.enter(now);
-        self.detection.wellness.read(now, health);
+        self.detection.health_monitor.read(now, health);
         self.decide(now);
     }
 
     /// Updates this node's own health.
     pub(super) fn watch_health(&mut self, now: Now) {
-        let before = self.detection.wellness.reported;
-        if let Some(at) = self.detection.wellness.settle(now) {
+        let before = self.detection.health_monitor.reported;
+        if let Some(at) = self.detection.health_monitor.settle(now) {
             self.schedule.set(Timer::Detect, at);
         }
-        let health = self.detection.wellness.reported;
+        let health = self.detection.health_monitor.reported;
         if health != before {
             self.outbox.log(Event::Health { health });
             self.changed();
@@ -85,7 +85,7 @@ impl Engine {
     /// A node's health, as far as heard.
     pub fn health(&self, node: NodeId) -> Health {
         if node == self.config.me {
-            return self.detection.wellness.reported;
+            return self.detection.health_monitor.reported;
         }
         let incarnation = self.alive(node);
         incarnation.map_or(Health::Green, |incarnation| incarnation.reported.health)
@@ -98,29 +98,29 @@ mod tests {
 
     /// The reported value after these readings, each repeated for a number of seconds.
     fn reported(readings: &[(u64, Health)]) -> Health {
-        let mut wellness = Wellness::default();
+        let mut health_monitor = HealthMonitor::default();
         let mut now = Now::ZERO;
         for (seconds, health) in readings {
             for _ in 0..*seconds {
-                wellness.read(now, *health);
-                wellness.settle(now);
-                wellness.settle(now);
+                health_monitor.read(now, *health);
+                health_monitor.settle(now);
+                health_monitor.settle(now);
                 now += Now::from_secs(1);
             }
         }
-        wellness.reported
+        health_monitor.reported
     }
 
     #[test]
     fn a_burst_is_no_illness() {
-        let ill = limits::ILL_AFTER.as_secs();
+        let ill = limits::UNHEALTHY_AFTER.as_secs();
         assert_eq!(reported(&[(ill, Health::Red)]), Health::Green);
         assert_eq!(reported(&[(ill + 1, Health::Red)]), Health::Red);
     }
 
     #[test]
     fn whoever_was_ill_is_well_again_after_a_while() {
-        let well = limits::WELL_AFTER.as_secs();
+        let well = limits::HEALTHY_AFTER.as_secs();
         let red = (30, Health::Red);
         assert_eq!(reported(&[red, (well, Health::Green)]), Health::Red);
         assert_eq!(reported(&[red, (well + 1, Health::Green)]), Health::Green);
@@ -144,18 +144,18 @@ mod tests {
 
     #[test]
     fn readings_that_stop_are_forgotten() {
-        let mut wellness = Wellness::default();
+        let mut health_monitor = HealthMonitor::default();
         for second in 0..20 {
-            wellness.read(Now::from_secs(second), Health::Red);
-            wellness.settle(Now::from_secs(second));
+            health_monitor.read(Now::from_secs(second), Health::Red);
+            health_monitor.settle(Now::from_secs(second));
         }
-        assert_eq!(wellness.reported, Health::Red);
+        assert_eq!(health_monitor.reported, Health::Red);
         let mut now = Now::from_secs(20);
-        while let Some(at) = wellness.settle(now) {
+        while let Some(at) = health_monitor.settle(now) {
             now = at.max(now + Now::from_millis(1));
             assert!(now < Now::from_secs(300), "it ends");
         }
-        assert_eq!(wellness.reported, Health::Green);
-        assert!(now >= Now::from_secs(19) + limits::READING + limits::WELL_AFTER);
+        assert_eq!(health_monitor.reported, Health::Green);
+        assert!(now >= Now::from_secs(19) + limits::READING + limits::HEALTHY_AFTER);
     }
 }

@@ -27,7 +27,7 @@
 use heapless::Vec;
 
 use super::Engine;
-use crate::codec::{Acceptance, Beat};
+use crate::codec::{Acceptance, Heartbeat};
 use crate::config::{SplitBrain, Tie};
 use crate::membership::Authority;
 use crate::schedule::Timer;
@@ -36,7 +36,7 @@ use crate::types::{GroupId, NodeId, NodeSet, Now};
 use crate::{limits, timing};
 
 /// Where heartbeats are answered at once, one without an answer after this long counts as lost.
-const PATIENCE: Now = timing::ANSWER.saturating_mul(2);
+const TIMEOUT: Now = timing::ANSWER.saturating_mul(2);
 
 /// The right to act as a holder.
 #[derive(Clone, Copy, Debug, Default, Hash)]
@@ -84,7 +84,7 @@ impl Lease {
 
 impl Engine {
     /// Handles the grants of a fresh heartbeat of `peer`, in both directions.
-    pub(super) fn grant(&mut self, now: Now, peer: NodeId, beat: &Beat) {
+    pub(super) fn grant(&mut self, now: Now, peer: NodeId, beat: &Heartbeat) {
         let lease = self.config.timing.lease;
         let member = self.is_member(peer);
         let cleared = self.is_cleared(now, peer);
@@ -104,7 +104,7 @@ impl Engine {
         incarnation.suspect &= !cleared;
         if !incarnation.suspect && has_no_record && incarnation.granted < beat.core.seq {
             incarnation.granted = beat.core.seq;
-            let foreign = self.update.other_file.contains(peer);
+            let foreign = self.file_change.other_file.contains(peer);
             let bound = if foreign { incarnation.reported.bound } else { Now::ZERO };
             self.grants.give(now, peer, bound);
         }
@@ -117,12 +117,12 @@ impl Engine {
         else {
             return;
         };
-        if let Some(sent) = self.beats.sends.time_of(echo.granted).filter(|_| fellow) {
+        if let Some(sent) = self.heartbeats.sends.time_of(echo.granted).filter(|_| fellow) {
             self.lease.carried &= incarnation.renewed >= Some(sent);
             incarnation.renewed = incarnation.renewed.max(Some(sent));
             // One tick until the peer confirms the heartbeat, and half of one for the way.
             if now - sent > self.interval(peer) * 3 / 2 {
-                self.lost_beats(now);
+                self.lost_heartbeats(now);
             }
             if let Some(sent) = self.agreed_on() {
                 self.lease.extend(sent + lease);
@@ -184,7 +184,7 @@ impl Engine {
         self.schedule.clear(Timer::Lease);
         let outside = self.outsiders();
         if self.grants.run_out(now, outside, &mut self.schedule) {
-            self.beats.urge();
+            self.heartbeats.urge();
         }
         if self.suffices() && self.view().is_some() {
             // Covers the time in which nodes whose votes count again join the view.
@@ -223,7 +223,7 @@ impl Engine {
         }
     }
 
-    /// Extends the lease while the witness speaks for this node's half. The lease needs the
+    /// Extends the lease while the witness votes for this node's half. The lease needs the
     /// witness's grant and the grants of all other nodes of that half.
     fn renew_by_witness(&mut self) {
         let Some((word, side)) = self.lease.word else {
@@ -252,7 +252,7 @@ impl Engine {
         let renewed = incarnation.renewed?;
         let interval = self.interval(node);
         Some(if self.is_answered() {
-            renewed + interval + PATIENCE
+            renewed + interval + TIMEOUT
         } else {
             // The heartbeats of a member that receives nothing stay fresh for longer than a lease.
             (incarnation.fresh_at + (2 * interval).min(self.config.timing.warntime))
@@ -318,28 +318,28 @@ impl Engine {
     fn is_steady(&self, now: Now) -> bool {
         self.lease.ping.is_some_and(|newest| {
             newest >= self.lease.ping_since + self.grants.longest
-                && now - newest <= self.ping_patience()
+                && now - newest <= self.max_ping_gap()
         })
     }
 
     /// The longest time between two answers without a gap. Pings go out once or twice per
     /// keepalive, and some may get lost. A silence longer than a lease is always a gap.
-    pub(super) fn ping_patience(&self) -> Now {
+    pub(super) fn max_ping_gap(&self) -> Now {
         let timing = &self.config.timing;
         (timing.keepalive * 5 / 2).min(timing.lease)
     }
 
     /// Whether this node may decide together with `set`: they have enough votes, or the arbiter
-    /// speaks for them now.
+    /// votes for them now.
     pub(super) fn may_decide(&self, now: Now, set: NodeSet) -> bool {
         match self.electorate().authority(set) {
             Authority::Own => true,
-            Authority::Asks => self.is_spoken_for(now),
+            Authority::Asks => self.has_witness_grant(now),
             Authority::None => false,
         }
     }
 
-    fn is_spoken_for(&self, now: Now) -> bool {
+    fn has_witness_grant(&self, now: Now) -> bool {
         match self.rule() {
             SplitBrain::Votes(Tie::Arbiter { exclusive: true }) => {
                 let word = self.lease.word;

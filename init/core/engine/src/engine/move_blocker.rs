@@ -1,7 +1,7 @@
 //! Why a group is not on the node where an operator wants it now.
 //!
 //! Runs placement with everything that this node knows, as the coordinator does. Nothing is decided
-//! here, and the order stays open. [`crate::text`] owns the wording.
+//! here, and the command stays open. [`crate::text`] owns the wording.
 
 use super::Engine;
 use crate::placement::{self, Verdict};

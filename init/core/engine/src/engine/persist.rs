@@ -1,8 +1,9 @@
-//! Stage six: operators' orders, persisted on disk.
+//! Stage six: operators' commands, persisted on disk.
 //!
-//! Owns when the table is written, the state of the disk, and the merge of the orders read from it.
-//! One write is under way at a time, and the newest table follows it. A disk that hangs, refuses or
-//! goes away is logged once, and once more when it works again. No other stage waits for a disk.
+//! Owns when the table is written, the state of the disk, and the merge of the commands read from
+//! it. One write is under way at a time, and the newest table follows it. A disk that hangs,
+//! refuses or goes away is logged once, and once more when it works again. No other stage waits for
+//! a disk.
 
 use super::Engine;
 use super::outbox::Queued;
@@ -11,7 +12,7 @@ use crate::limits;
 use crate::operator::{Key, ONCE, Register};
 use crate::record::statement::Statement;
 use crate::schedule::Timer;
-use crate::surface::{DiskTrouble, Event};
+use crate::surface::{DiskFailure, Event};
 use crate::table::{Block, Disk, Table, Unreadable};
 use crate::types::{NodeId, Now};
 
@@ -76,7 +77,7 @@ impl StatePartition {
         }
     }
 
-    /// Whether the partition may still bring orders back.
+    /// Whether the partition may still bring commands back.
     pub(super) fn is_unread(&self) -> bool {
         self.standing == Standing::Unread
     }
@@ -94,6 +95,13 @@ impl StatePartition {
             Standing::Works => Disk::Holds(self.on_disk),
         }
     }
+}
+
+/// Whether the table on a failing state partition was read before.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum OldTable {
+    Read,
+    Unread,
 }
 
 impl Engine {
@@ -128,7 +136,7 @@ impl Engine {
                 }
                 Err(errno) => {
                     self.partition.retry = now + limits::STATE_RETRY;
-                    self.disk_fails(DiskTrouble::Refused(errno), true);
+                    self.disk_fails(DiskFailure::Refused(errno), OldTable::Read);
                 }
             }
         }
@@ -144,7 +152,7 @@ impl Engine {
             Standing::Unread => self.partition.standing = Standing::Absent,
             Standing::Works | Standing::Fails { .. } => {
                 self.partition.writing = None;
-                self.disk_fails(DiskTrouble::Gone, false);
+                self.disk_fails(DiskFailure::Gone, OldTable::Unread);
             }
         }
         self.restore_volumes(None);
@@ -160,12 +168,12 @@ impl Engine {
         incarnation.map_or(Disk::None, |incarnation| incarnation.reported.disk)
     }
 
-    /// Whether a node's disk works, so that it will store new orders.
+    /// Whether a node's disk works, so that it will store new commands.
     pub fn will_keep(&self, node: NodeId) -> bool {
         matches!(self.disk_of(node), Disk::Holds(_))
     }
 
-    /// Whether a node's disk holds all orders that are known here, so that they outlive a loss of
+    /// Whether a node's disk holds all commands that are known here, so that they outlive a loss of
     /// power. `None` if the file gives the node no partition, or the node is not heard.
     pub fn keeps(&self, node: NodeId) -> Option<bool> {
         match self.disk_of(node) {
@@ -181,7 +189,7 @@ impl Engine {
         let ours = damaged || slots.iter().any(Result::is_ok);
         if is(Unreadable::Foreign) && !ours {
             self.restore_volumes(None);
-            return self.disk_fails(DiskTrouble::Foreign, false);
+            return self.disk_fails(DiskFailure::Foreign, OldTable::Unread);
         }
         let table = slots.into_iter().flatten().max_by_key(|table| table.serial);
         self.restore_volumes(Some(table.as_ref().map_or(&[], |table| &table.registers)));
@@ -191,11 +199,11 @@ impl Engine {
                 self.partition.serial = self.partition.serial.max(table.serial);
                 self.restore(&table.registers);
                 self.outbox.log(Event::Restored {
-                    wishes: u8::try_from(orders.count()).unwrap_or(u8::MAX),
+                    settings: u8::try_from(orders.count()).unwrap_or(u8::MAX),
                     serial: table.serial,
                 });
             }
-            None if damaged => self.outbox.log(Event::Disk { trouble: DiskTrouble::Unreadable }),
+            None if damaged => self.outbox.log(Event::Disk { trouble: DiskFailure::Unreadable }),
             None => {}
         }
         self.partition.proven = None;
@@ -208,7 +216,7 @@ impl Engine {
         };
     }
 
-    /// Merges the orders from the disk, whenever they arrive. Orders made here since boot are
+    /// Merges the commands from the disk, whenever they arrive. Commands made here since boot are
     /// newer, although their stamps have a small epoch.
     fn restore(&mut self, registers: &[Register]) {
         let since_boot = self.registers.made_here();
@@ -239,11 +247,11 @@ impl Engine {
         }
     }
 
-    fn disk_fails(&mut self, trouble: DiskTrouble, read: bool) {
+    fn disk_fails(&mut self, trouble: DiskFailure, table: OldTable) {
         if !matches!(self.partition.standing, Standing::Fails { .. }) {
             self.outbox.log(Event::Disk { trouble });
         }
-        self.partition.standing = Standing::Fails { read };
+        self.partition.standing = Standing::Fails { read: table == OldTable::Read };
     }
 
     /// Writes the table if it changed, if another file's key signed it, or if the last write was
@@ -255,13 +263,13 @@ impl Engine {
             | (Standing::Fails { read: false }, None) => {}
             (Standing::Unread, _) => {
                 if now >= self.began + limits::STATE_UNREAD {
-                    self.disk_fails(DiskTrouble::Unread(now - self.began), false);
+                    self.disk_fails(DiskFailure::Unread(now - self.began), OldTable::Unread);
                 }
                 self.schedule.set(Timer::Keep, self.began + limits::STATE_UNREAD);
             }
             (_, Some(Writing { since, .. })) => {
                 if now >= since + limits::STATE_OVERDUE {
-                    self.disk_fails(DiskTrouble::Overdue(now - since), true);
+                    self.disk_fails(DiskFailure::Overdue(now - since), OldTable::Read);
                 }
                 self.schedule.set(Timer::Keep, since + limits::STATE_OVERDUE);
             }

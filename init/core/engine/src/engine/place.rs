@@ -72,7 +72,7 @@ impl Engine {
     /// The members run different cluster files.
     pub(super) fn is_frozen(&self) -> bool {
         self.view().is_some_and(|view| {
-            view.members.iter().any(|node| self.update.other_file.contains(node))
+            view.members.iter().any(|node| self.file_change.other_file.contains(node))
         })
     }
 
@@ -178,7 +178,7 @@ impl Engine {
             let is_held_down = self.is_pinned(GroupId::from_index(n))
                 && line.is_some_and(|line| line.nodes.is_empty());
             if is_held_down || self.blocked_on(GroupId::from_index(n)).is_some() {
-                // The group has not arrived, so the order stays open until it has.
+                // The group has not arrived, so the command stays open until it has.
                 self.groups[n].obeyed = 0;
             } else if line.is_some_and(|line| line.nodes.contains(wish.node)) {
                 self.groups[n].obeyed = wish.epoch;
@@ -226,7 +226,7 @@ impl Engine {
             };
             let lost_at = clients.lost_since.map(|since| since + patience);
             let found_at = clients.found_since.map(|since| since + timing.warntime);
-            let steady_at = clients.wavered.map(|at| at + steady);
+            let steady_at = clients.flapped_at.map(|at| at + steady);
             let trusted_at = clients.drops_out_until();
             [lost_at, found_at, steady_at, trusted_at].into_iter().flatten().for_each(&mut *wake);
             let marks = [
@@ -283,14 +283,14 @@ impl Engine {
         let waiting = self.waiting(now, group, members, wake);
         let clone = self.is_clone(group);
         let (unfit, scores) = self.promotions(group, members);
-        let unfit = unfit.union(self.old_copies(group, members));
+        let unfit = unfit.union(self.old_replicas(group, members));
         let me = self.config.me;
         let own = &self.groups[n];
         let word = |node: NodeId| self.reported(node).and_then(|reported| reported.groups[n]);
         let has = |node: &NodeId| *node == me || word(*node).is_some();
         let banned = |node: &NodeId| self.is_banned_on(*node, group);
         let rule = self.config.groups[n].health;
-        let unwell = |node: &NodeId| rule.bars(self.health(*node));
+        let unhealthy = |node: &NodeId| rule.bars(self.health(*node));
         let holds = |node: &NodeId| {
             if clone {
                 let phase = self.phase_on(*node, group);
@@ -321,7 +321,7 @@ impl Engine {
         State {
             known: members.iter().filter(has).collect(),
             banned: members.iter().filter(banned).collect(),
-            unwell: members.iter().filter(unwell).collect(),
+            unhealthy: members.iter().filter(unhealthy).collect(),
             holders: stuck.unwrap_or_else(|| members.iter().filter(holds).collect()),
             running: members.iter().filter(runs).collect(),
             planned: stuck.unwrap_or_else(|| planned.iter().filter(has_begun).collect()),

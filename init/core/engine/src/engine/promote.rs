@@ -30,11 +30,11 @@ impl Engine {
         }
     }
 
-    /// What heartbeats say of a promotion here: the state of the copy of mirrored data, or the
+    /// What heartbeats say of a promotion here: the state of the replica of mirrored data, or the
     /// score of the instance. Other groups report whether this node reaches their servers.
     pub(super) fn fit(&self, id: GroupId) -> Option<i16> {
         match self.data(id) {
-            Some(_) => self.copy_word(id),
+            Some(_) => self.replica_report(id),
             None if self.config.promoted(id).is_some() => self.own_fitness(id),
             None => self.server_report(id),
         }
@@ -137,7 +137,7 @@ impl Engine {
     }
 
     /// Repeats the stop of a role that is being demoted, now as urgent.
-    pub(super) fn hurry(&mut self, resource: ResourceId) {
+    pub(super) fn make_demotion_urgent(&mut self, resource: ResourceId) {
         let stopping = matches!(self.resources[resource.index()], Member::Stopping { .. });
         if stopping && self.is_role(resource) {
             self.outbox.push(Queued::Stop(resource, Reason::Yield));

@@ -2,7 +2,7 @@
 //!
 //! Every member counts the restarts that it sees of nodes that had not left in order. The
 //! coordinator puts a node into quarantine when the count reaches the file's number. Only an
-//! operator's order ends it, and every member's count then starts anew. Placement ignores
+//! operator's command ends it, and every member's count then starts anew. Placement ignores
 //! quarantine if no other node is left to run groups.
 
 use super::Engine;

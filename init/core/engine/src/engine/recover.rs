@@ -12,6 +12,13 @@ use crate::group::{BanCause, Member};
 use crate::surface::{Event, Phase, Reason};
 use crate::types::{GroupId, Now, ResourceId};
 
+/// How a failed start became known.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum StartFailure {
+    Overdue,
+    Reported,
+}
+
 impl Engine {
     /// A running member failed: the members after it are stopped, and started again after it.
     pub(super) fn member_failed(&mut self, now: Now, id: GroupId, resource: ResourceId) {
@@ -23,10 +30,11 @@ impl Engine {
     /// Handles a failed start. An overdue member may still come up, so it is stopped. Depending on
     /// the file, the group is banned from this node for a while, or the failure is counted and the
     /// start repeated.
-    pub(super) fn start_failed(&mut self, now: Now, resource: ResourceId, overdue: bool) {
-        self.outbox.log(Event::StartFailed { resource, overdue });
+    pub(super) fn start_failed(&mut self, now: Now, resource: ResourceId, failure: StartFailure) {
+        self.outbox.log(Event::StartFailed { resource, overdue: failure == StartFailure::Overdue });
         // Counts as up until its stop is confirmed.
-        self.resources[resource.index()] = if overdue { Member::Failed } else { Member::Idle };
+        self.resources[resource.index()] =
+            if failure == StartFailure::Overdue { Member::Failed } else { Member::Idle };
         let Some(id) = self.group_of(resource) else {
             return;
         };

@@ -30,7 +30,7 @@ use crate::group::Member;
 use crate::record::Arbiter;
 use crate::schedule::Timer;
 use crate::surface::{
-    CopyState, CopyStatus, Event, Fatal, MemberState, Phase, Reason, ReplicaRisk,
+    Event, Fatal, MemberState, Phase, Reason, ReplicaRisk, ReplicaState, ReplicaStatus,
 };
 use crate::types::{GroupId, NodeId, NodeSet, Now, ResourceId};
 use crate::{limits, operator, timing};
@@ -44,7 +44,7 @@ pub(super) struct Replica {
     group: Option<GroupId>,
     partner: Option<NodeId>,
     arbiter: Option<Arbiter>,
-    own: CopyStatus,
+    own: ReplicaStatus,
     timed: Timed,
     recorded: Recorded,
     /// It has every acknowledged write. That stays true while this node holds the group with a
@@ -52,7 +52,7 @@ pub(super) struct Replica {
     is_current: bool,
     /// Nothing from before then shows that it is current.
     doubted_at: Now,
-    /// This node's clock may have stood still until then, so no timed right counts from before.
+    /// This node's clock may have stalled until then, so no timed right counts from before.
     awake_at: Now,
     /// A mount has begun since `doubted_at`.
     is_mounting: bool,
@@ -86,7 +86,7 @@ pub(super) fn of_image(config: &Config, now: Now) -> Replicas {
         group: None,
         partner: None,
         arbiter: None,
-        own: CopyStatus::default(),
+        own: ReplicaStatus::default(),
         timed: Timed::new(now),
         recorded: Recorded::new(config.keeps_state),
         is_current: false,
@@ -119,20 +119,20 @@ impl Replica {
     }
 
     fn is_synced(&self) -> bool {
-        self.own.state == CopyState::Synced && !self.own.asks
+        self.own.state == ReplicaState::Synced && !self.own.asks
     }
 }
 
 impl Engine {
-    /// Takes the state of the copy here of a mirrored or seized resource. Others are ignored.
-    pub fn handle_copy(&mut self, now: Now, resource: ResourceId, copy: CopyStatus) {
+    /// Takes the state of the replica here of a mirrored or seized resource. Others are ignored.
+    pub fn handle_replica_status(&mut self, now: Now, resource: ResourceId, status: ReplicaStatus) {
         self.enter(now);
         if let Some(replica) = self.replicas.iter_mut().find(|replica| replica.is(resource)) {
-            let before = core::mem::replace(&mut replica.own, copy);
-            replica.asked_at = copy.asks.then(|| replica.asked_at.unwrap_or(now));
+            let before = core::mem::replace(&mut replica.own, status);
+            replica.asked_at = status.asks.then(|| replica.asked_at.unwrap_or(now));
             replica.has_claimed &= !replica.is_synced();
             // After a boot it is unusable until it is attached.
-            if copy.state == CopyState::Unusable && before.state != CopyState::Unusable {
+            if status.state == ReplicaState::Unusable && before.state != ReplicaState::Unusable {
                 replica.doubt(now);
                 replica.timed.give_up();
                 replica.recorded.give_up();
@@ -140,10 +140,10 @@ impl Engine {
             let in_use = match self.resources[resource.index()] {
                 Member::Idle => false,
                 Member::Running => true,
-                _ => before.state == CopyState::Synced,
+                _ => before.state == ReplicaState::Synced,
             };
             // Before any heartbeat ends the partner's right: it takes over as from a dead node.
-            if in_use && copy.state == CopyState::Unusable {
+            if in_use && status.state == ReplicaState::Unusable {
                 self.outbox.reset(Fatal::DiskLost, Some(resource));
             }
         }
@@ -183,34 +183,34 @@ impl Engine {
         self.replica(id).map(|replica| replica.resource)
     }
 
-    /// Members whose copy must not be used, as far as heard.
-    pub(super) fn old_copies(&self, id: GroupId, members: NodeSet) -> NodeSet {
+    /// Members whose replica must not be used, as far as heard.
+    pub(super) fn old_replicas(&self, id: GroupId, members: NodeSet) -> NodeSet {
         let is_old = |node: &NodeId| {
             let claim = self.claim_of(*node, id);
-            // A deposed holder that cannot unmount has not looked at its copy yet.
+            // A deposed holder that cannot unmount has not looked at its replica yet.
             let is_deposed = claim.hold == Hold::Releasing && !self.is_last_holder(*node, id);
-            is_deposed || !self.may_have_current_copy(*node, id)
+            is_deposed || !self.may_have_current_replica(*node, id)
         };
         self.data(id).map_or(NodeSet::EMPTY, |_| members.iter().filter(is_old).collect())
     }
 
     /// Whether a node's replica could serve, by its last report. True for a group without data.
-    pub(super) fn may_have_current_copy(&self, node: NodeId, id: GroupId) -> bool {
+    pub(super) fn may_have_current_replica(&self, node: NodeId, id: GroupId) -> bool {
         if node == self.config.me || self.data(id).is_none() {
-            return !self.is_copy_old(id);
+            return !self.is_replica_old(id);
         }
         self.report_of(node, id).is_some_and(|(report, _)| report.is_usable)
     }
 
-    /// Whether the copies of a group that never ran may still be connecting after a boot.
+    /// Whether the replicas of a group that never ran may still be connecting after a boot.
     pub(super) fn is_connecting(&self, now: Now, id: GroupId) -> bool {
         let group = &self.groups[id.index()];
         let never = group.claim.tenure == 0 && group.newest_other(self.config.me).is_none();
         self.data(id).is_some() && never && now < self.began + 2 * self.config.timing.linkwait
     }
 
-    /// Whether the group must not start or resume here, because its copy may be old.
-    pub(super) fn is_copy_old(&self, id: GroupId) -> bool {
+    /// Whether the group must not start or resume here, because its replica may be old.
+    pub(super) fn is_replica_old(&self, id: GroupId) -> bool {
         let Some(replica) = self.replica(id) else { return false };
         let group = &self.groups[id.index()];
         if group.claim.may_act() && !group.yielding && !replica.own.asks {
@@ -221,16 +221,18 @@ impl Engine {
             && !replica.recorded.is_void(self.config.me)
             && self.schedule.now >= replica.retry_at;
         match replica.own.state {
-            CopyState::Unusable => true,
-            CopyState::Alone => false,
-            CopyState::Synced | CopyState::Unsure => !is_connected && !self.has_proof(replica),
+            ReplicaState::Unusable => true,
+            ReplicaState::Alone => false,
+            ReplicaState::Synced | ReplicaState::Unsure => {
+                !is_connected && !self.has_proof(replica)
+            }
         }
     }
 
     /// Whether the record says that only the other replica of a group is current.
     pub(super) fn is_left_behind(&self, id: GroupId) -> bool {
         self.replica(id).is_some_and(|it| it.recorded.is_void(self.config.me))
-            && self.is_copy_old(id)
+            && self.is_replica_old(id)
     }
 
     /// Whether a replica is current, or a claim would prove that.
@@ -246,14 +248,17 @@ impl Engine {
         replica.recorded.heard.is_some_and(|heard| self.schedule.now < heard.at + patience)
     }
 
-    /// Whether a group has mirrored data, and the disk here says that the other copy is outdated.
-    pub(super) fn has_only_copy(&self, id: GroupId) -> bool {
-        self.replica(id).is_some_and(|it| it.partner.is_some() && it.own.state == CopyState::Alone)
+    /// Whether a group has mirrored data, and the disk here says that the other replica is
+    /// outdated.
+    pub(super) fn has_only_current_replica(&self, id: GroupId) -> bool {
+        self.replica(id)
+            .is_some_and(|it| it.partner.is_some() && it.own.state == ReplicaState::Alone)
     }
 
     /// Whether a group's replica needs permission to write alone, if it loses the other one.
     pub(super) fn may_freeze(&self, id: GroupId) -> bool {
-        self.replica(id).is_some_and(|it| it.partner.is_some() && it.own.state != CopyState::Alone)
+        self.replica(id)
+            .is_some_and(|it| it.partner.is_some() && it.own.state != ReplicaState::Alone)
     }
 
     /// Whether a replica asks to write alone, and a node may still have a timed right for it.
@@ -266,15 +271,17 @@ impl Engine {
     /// replica is current, and neither does a right while writes are frozen.
     pub(super) fn may_resume_mounted(&self, id: GroupId) -> bool {
         self.replica(id).is_none_or(|replica| {
-            !replica.own.asks && (replica.own.state == CopyState::Alone || self.has_proof(replica))
+            !replica.own.asks
+                && (replica.own.state == ReplicaState::Alone || self.has_proof(replica))
         })
     }
 
     /// Whether a group's writes wait for permission or for a disk. Its members can then neither
     /// answer nor stop, so their time limits do not run. A node that shuts down does not wait.
     pub fn is_blocked_by_volume(&self, id: GroupId) -> bool {
-        let waits =
-            |own: CopyStatus| own.state != CopyState::Unusable && (own.asks || own.is_stalled);
+        let waits = |own: ReplicaStatus| {
+            own.state != ReplicaState::Unusable && (own.asks || own.is_stalled)
+        };
         self.replica(id).is_some_and(|replica| waits(replica.own))
             && self.role() != MemberState::Leaving
     }
@@ -296,9 +303,9 @@ impl Engine {
             self.answer_replica(now, n, id, partner);
             self.give_up_frozen(now, n, id, partner);
         }
-        let is_old = self.is_copy_old(id);
+        let is_old = self.is_replica_old(id);
         if core::mem::replace(&mut self.replicas[n].is_old, is_old) != is_old {
-            self.outbox.log(Event::CopyOld { group: id, yes: is_old });
+            self.outbox.log(Event::ReplicaOld { group: id, yes: is_old });
             self.changed();
         }
     }
@@ -318,7 +325,7 @@ impl Engine {
     fn judge_replica(&mut self, now: Now, n: usize, may_write: bool) {
         let outlasts_takeover = self.partners_release(&self.replicas[n]).waits_long;
         // A lease by `takeover-anyway` does not exclude a holder among the nodes that return.
-        let is_outdated = self.replicas[n].own.state != CopyState::Alone
+        let is_outdated = self.replicas[n].own.state != ReplicaState::Alone
             && self.replicas[n].partner.is_some_and(|partner| self.alive(partner).is_some())
             && self.partners_report(&self.replicas[n]).is_some_and(|(report, _)| report.has_mark);
         let replica = &mut self.replicas[n];
@@ -333,17 +340,19 @@ impl Engine {
                 && member == Member::Running
                 && !replica.recorded.is_partners(self.config.me);
             replica.is_current |=
-                has_mounted || replica.own.state == CopyState::Alone || right_ends.is_some();
+                has_mounted || replica.own.state == ReplicaState::Alone || right_ends.is_some();
             if !outlasts_takeover {
                 replica.timed.give_up();
             }
         } else {
             replica.doubt(now);
         }
-        if replica.own.state == CopyState::Alone {
+        if replica.own.state == ReplicaState::Alone {
             replica.recorded.assume_present_record();
         }
-        if replica.is_current || matches!(replica.own.state, CopyState::Synced | CopyState::Alone) {
+        if replica.is_current
+            || matches!(replica.own.state, ReplicaState::Synced | ReplicaState::Alone)
+        {
             replica.recorded.follow_data(replica.own.data_id);
         }
     }
@@ -362,8 +371,8 @@ impl Engine {
         let me = self.config.me;
         let replica = &self.replicas[n];
         let recorded = &replica.recorded;
-        let is_alone = replica.own.state == CopyState::Alone;
-        let is_ahead = replica.own.is_ahead && replica.own.state == CopyState::Unsure;
+        let is_alone = replica.own.state == ReplicaState::Alone;
+        let is_ahead = replica.own.is_ahead && replica.own.state == ReplicaState::Unsure;
         let asks = replica.asked_at.is_some_and(|at| self.is_renewed_since(at));
         let is_confirmed = recorded.is_confirmed(me, replica.own);
         let is_lent = recorded.can_end(partner) && !recorded.is_over(partner);
@@ -379,7 +388,7 @@ impl Engine {
         if (claim, recalls) != (recorded.claim, replica.recalls) {
             self.replicas[n].recorded.claim = claim;
             self.replicas[n].recalls = recalls;
-            self.beats.urge();
+            self.heartbeats.urge();
         }
     }
 
@@ -410,10 +419,10 @@ impl Engine {
             self.schedule.set(Timer::Run, now + limits::ANSWER_AGAIN);
             self.outbox.push(Queued::GoAlone(self.replicas[n].resource));
             if answered_at.is_none() {
-                self.outbox.log(Event::CopyAlone { group: id });
+                self.outbox.log(Event::ReplicaAlone { group: id });
             }
         } else if now < due && !core::mem::replace(&mut self.replicas[n].is_wait_logged, true) {
-            self.outbox.log(Event::CopyWaits { group: id, left: due - now });
+            self.outbox.log(Event::ReplicaWaits { group: id, left: due - now });
         }
     }
 
@@ -422,7 +431,7 @@ impl Engine {
     /// itself.
     fn give_up_frozen(&mut self, now: Now, n: usize, id: GroupId, partner: NodeId) {
         let replica = self.replicas[n];
-        let is_hopeless = replica.own.asks && self.is_copy_old(id);
+        let is_hopeless = replica.own.asks && self.is_replica_old(id);
         if is_hopeless && !replica.is_mounted && self.groups[id.index()].phase == Phase::Starting {
             self.end(now, id, Reason::Failover);
             // Each attempt freezes a partner that is still the primary. It needs time to unmount.
@@ -434,8 +443,9 @@ impl Engine {
         let is_overtaken =
             self.is_last_holder(partner, id) && self.phase_on(partner, id) == Phase::Running;
         // A mount that had the connection when it began cannot be given up either.
-        let blocks =
-            is_hopeless && self.alive(partner).is_some() && self.may_have_current_copy(partner, id);
+        let blocks = is_hopeless
+            && self.alive(partner).is_some()
+            && self.may_have_current_replica(partner, id);
         let since = blocks.then(|| replica.blocks_since.unwrap_or(now));
         self.replicas[n].blocks_since = since;
         if (is_frozen && is_overtaken) || since.is_some_and(|at| now >= at + limits::RECONNECT) {
@@ -450,8 +460,8 @@ impl Engine {
         let partner = replica.partner?;
         let is_silent = replica.arbiter.is_some() && !self.hears_arbiter(replica);
         match replica.own.state {
-            CopyState::Unusable => None,
-            CopyState::Alone => (!recorded.is_over(partner)).then_some(ReplicaRisk::Unrecorded),
+            ReplicaState::Unusable => None,
+            ReplicaState::Alone => (!recorded.is_over(partner)).then_some(ReplicaRisk::Unrecorded),
             _ if replica.is_synced() => None,
             _ if recorded.is_void(self.config.me) && !replica.is_current => {
                 Some(ReplicaRisk::LeftBehind)

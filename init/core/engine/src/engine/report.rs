@@ -4,6 +4,7 @@
 //! the stop is under way: the answer to the newer request follows.
 
 use super::Engine;
+use crate::engine::recover::StartFailure;
 use crate::group::{BanCause, Member};
 use crate::limits;
 use crate::surface::{Event, Phase, Report};
@@ -39,7 +40,7 @@ impl Engine {
                         own.phase = Phase::Starting;
                         own.since = now;
                     }
-                    self.bar_for_stranger(group);
+                    self.bar_for_foreign_host(group);
                 }
             }
             (_, Report::Obstructed) => self.outbox.log(Event::Obstructed { resource }),
@@ -75,7 +76,9 @@ impl Engine {
                 self.groups[id.index()].starts_in_order = true;
             }
             // The resource is down without a request, and its supervisor does not restart it.
-            (_, Report::StartFailed | Report::Stopped) => self.start_failed(now, resource, false),
+            (_, Report::StartFailed | Report::Stopped) => {
+                self.start_failed(now, resource, StartFailure::Reported);
+            }
             (_, Report::Restarting) => self.resources[n] = Member::Failed,
             (_, Report::Deposed) => {
                 self.resources[n] = Member::Failed;
@@ -112,7 +115,7 @@ impl Engine {
 
     /// Bans a group from this node because of an address conflict. Another node may not see the
     /// other machine. The ban ends with the conflict.
-    fn bar_for_stranger(&mut self, id: GroupId) {
+    fn bar_for_foreign_host(&mut self, id: GroupId) {
         let group = &mut self.groups[id.index()];
         group.banned_until = Some(limits::LONGEST);
         group.banned_for = BanCause::Taken;

@@ -8,7 +8,7 @@
 //!   one too.
 //!
 //! A small quorum and one with the last node can be disjoint, so they must never exist at the same
-//! time. Small counting begins only by an order when the last node is gone, and spreads by
+//! time. Small counting begins only by a command when the last node is gone, and spreads by
 //! heartbeats. It ends on every node before that node is ready for the larger file, and the switch
 //! needs all of them.
 

@@ -10,6 +10,7 @@ use super::outbox::Queued;
 use crate::claims::{self, Claim, Hold, Verdict};
 use crate::codec::Standing;
 use crate::config::{SplitBrain, Tie};
+use crate::engine::recover::StartFailure;
 use crate::group::{self, Member};
 use crate::limits;
 use crate::membership::Authority;
@@ -210,8 +211,8 @@ impl Engine {
     /// Whether a member reports under this node's plan that it does not hold the group. A member
     /// that never runs the group need not follow the plan.
     fn has_let_go(&self, node: NodeId, id: GroupId) -> bool {
-        let runs =
-            self.config.groups[id.index()].may_run(node) || self.update.other_file.contains(node);
+        let runs = self.config.groups[id.index()].may_run(node)
+            || self.file_change.other_file.contains(node);
         self.reported(node).is_some_and(|reported| {
             let follows = reported.plan == self.plan.version || !runs;
             reported.view == self.view() && follows && !reported.claim(id).may_act()
@@ -312,7 +313,7 @@ impl Engine {
             self.end(now, id, Reason::Yield);
         }
         // A guarded group stops in order. If that is late, the reset ends it in time. The other
-        // nodes count from the end of the lease, which may have come while this loop stood still.
+        // nodes count from the end of the lease, which may have come while this loop stalled.
         let since = self.lease_end().map_or(now, |end| end.clamp(self.gates.ticked, now));
         let release_by = if self.config.groups[id.index()].guarded {
             since + self.config.timing.guard - self.reset_margin()
@@ -325,7 +326,7 @@ impl Engine {
         group.release_by = Some(release_by);
         for resource in self.config.groups[id.index()].members.clone() {
             if self.config.exclusivity(resource).stops_at_once() {
-                self.hurry(resource);
+                self.make_demotion_urgent(resource);
                 self.stop(now, resource, Reason::Yield);
             }
         }
@@ -486,10 +487,12 @@ impl Engine {
 
     /// Handles starts and stops that take too long.
     fn watch_members(&mut self, now: Now) {
-        self.spare_blocked_members(now);
+        self.extend_timeouts_of_members(now);
         for resource in self.config.resource_ids() {
             match self.resources[resource.index()] {
-                Member::Starting { by } if now >= by => self.start_failed(now, resource, true),
+                Member::Starting { by } if now >= by => {
+                    self.start_failed(now, resource, StartFailure::Overdue);
+                }
                 Member::Stopping { by } if now >= by => {
                     self.stop_failed(now, resource);
                 }
@@ -520,7 +523,7 @@ impl Engine {
 
     /// Begins the time limits again for resources that wait for their volume, or for an earlier
     /// member.
-    fn spare_blocked_members(&mut self, now: Now) {
+    fn extend_timeouts_of_members(&mut self, now: Now) {
         for id in self.config.group_ids() {
             let is_blocked = self.is_blocked_by_volume(id);
             for resource in &self.config.groups[id.index()].members {

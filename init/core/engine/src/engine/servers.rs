@@ -70,9 +70,10 @@ impl Servers {
             // Nodes notice a failure of the servers nearly at once, and their return up to a round
             // apart.
             self.due_at = self.worse_since.map(|since| {
-                let may_have_returned = since < self.improved_at + own.round + limits::SERVERS_NEWS;
+                let may_have_returned =
+                    since < self.improved_at + own.round + limits::SERVER_STATE_DELAY;
                 let longer = if may_have_returned || own.is_hasty { own.round } else { Now::ZERO };
-                since + limits::SERVERS_NEWS + longer
+                since + limits::SERVER_STATE_DELAY + longer
             });
             if self.due_at.take_if(|at| now >= *at).is_none() {
                 return;
@@ -198,12 +199,12 @@ mod tests {
         servers.compare(Now::ZERO, [0, 1].into_iter());
         servers.own = Some(own);
         servers.compare(since, [0, 1].into_iter());
-        assert_eq!(servers.due_at, Some(since + limits::SERVERS_NEWS));
+        assert_eq!(servers.due_at, Some(since + limits::SERVER_STATE_DELAY));
         for counts in [[0, 0], [1, 0], [0, 0]] {
-            servers.compare(since + limits::SERVERS_NEWS / 2, counts.into_iter());
-            assert_eq!(servers.due_at, Some(since + limits::SERVERS_NEWS + round));
+            servers.compare(since + limits::SERVER_STATE_DELAY / 2, counts.into_iter());
+            assert_eq!(servers.due_at, Some(since + limits::SERVER_STATE_DELAY + round));
         }
-        servers.compare(since + limits::SERVERS_NEWS + round, [0, 0].into_iter());
+        servers.compare(since + limits::SERVER_STATE_DELAY + round, [0, 0].into_iter());
         assert!(servers.gives_way);
     }
 }

@@ -19,7 +19,7 @@ impl Engine {
 
     /// Whether `node` could serve a group if its side had quorum, judging by its last report.
     fn could_serve(&self, node: NodeId, id: GroupId) -> bool {
-        if !self.may_have_current_copy(node, id) {
+        if !self.may_have_current_replica(node, id) {
             return false;
         }
         self.claim_of(node, id).may_act()

@@ -70,7 +70,7 @@ impl Engine {
 
     /// Whether a node runs the same cluster file, as far as heard.
     pub fn same_file(&self, node: NodeId) -> bool {
-        !self.update.other_file.contains(node)
+        !self.file_change.other_file.contains(node)
     }
 
     /// Whether an operator put a node on standby.
@@ -99,14 +99,14 @@ impl Engine {
         nodes.find(|node| self.phase_on(*node, group) == Phase::Blocked)
     }
 
-    /// Whether an operator's order for a group ends when something moves the group on.
-    pub fn wished_once(&self, group: GroupId) -> bool {
+    /// Whether an operator's command for a group ends when something moves the group on.
+    pub fn is_preferred_once(&self, group: GroupId) -> bool {
         let wish = self.registers.prefer(group);
         wish.is_some_and(|wish| !wish.lasting)
     }
 
     /// The node that an operator has made the preferred one of a group.
-    pub fn lasting_wish(&self, group: GroupId) -> Option<NodeId> {
+    pub fn lasting_preference(&self, group: GroupId) -> Option<NodeId> {
         self.registers.prefer(group).filter(|wish| wish.lasting).map(|wish| wish.node)
     }
 
@@ -178,7 +178,7 @@ impl Engine {
             (claim.may_act() && !is_deposed(node)).then_some((claim.tenure, node))
         });
         let there = there.max().map(|(_, node)| node);
-        let banned = self.is_barred(id) || self.is_copy_old(id);
+        let banned = self.is_barred(id) || self.is_replica_old(id);
         let state = match group.phase {
             Phase::Blocked => RunState::Blocked,
             Phase::Starting | Phase::Idle if banned => RunState::Blocked,
@@ -201,7 +201,7 @@ impl Engine {
         let group = &self.groups[id.index()];
         match group.banned_until {
             _ if self.is_unguarded(id) => Some(Bar::Watchdog),
-            _ if self.is_copy_old(id) => Some(Bar::Copy),
+            _ if self.is_replica_old(id) => Some(Bar::Copy),
             Some(_) if group.banned_for == BanCause::Taken => Some(Bar::Address),
             Some(until) => {
                 let until = self.retry_at(id).map_or(until, |at| at.min(until));

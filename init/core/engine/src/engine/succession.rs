@@ -11,7 +11,8 @@ use crate::surface::{MemberState, Phase};
 use crate::types::{GroupId, NodeId, Now, ResourceId};
 
 impl Engine {
-    /// The member that takes over a group which stops here as planned, while that member is well.
+    /// The member that takes over a group which stops here as planned, while that member is
+    /// healthy.
     pub fn successor(&self, id: GroupId) -> Option<NodeId> {
         let own = &self.groups[id.index()];
         let planned = own.reason.is_planned();

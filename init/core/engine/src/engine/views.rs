@@ -24,12 +24,12 @@ pub(super) struct Views {
     agreed: u64,
     /// The newest epoch of views and tenures known.
     epoch: u64,
-    lonely: Lonely,
+    boot_wait: BootWait,
     /// Since when other nodes that are heard have a view without this one.
     left_out: Option<Now>,
     /// Since when members do not all hear each other.
     torn_since: Option<Now>,
-    /// Since when this node leaves by an operator's order.
+    /// Since when this node leaves by an operator's command.
     leaving_since: Now,
     /// When each node last became a member of this node's view.
     joined_at: [Now; limits::NODES],
@@ -51,7 +51,7 @@ pub(super) struct Views {
 
 /// The wait for the other nodes after boot.
 #[derive(Clone, Copy, Debug, Default, Hash)]
-struct Lonely {
+struct BootWait {
     until: Option<Now>,
     over: bool,
 }
@@ -75,7 +75,7 @@ impl Views {
             ballot_since: now,
             agreed: 0,
             epoch: 0,
-            lonely: Lonely::default(),
+            boot_wait: BootWait::default(),
             left_out: None,
             torn_since: None,
             leaving_since: now,
@@ -120,12 +120,12 @@ impl Views {
 
     /// When the wait for the other nodes ends, if it has begun.
     pub(super) fn waits_until(&self) -> Option<Now> {
-        self.lonely.until
+        self.boot_wait.until
     }
 
     /// Whether the wait for the other nodes is over.
     pub(super) fn has_waited(&self) -> bool {
-        self.lonely.over
+        self.boot_wait.over
     }
 
     pub(super) fn leaving_since(&self) -> Now {
@@ -151,17 +151,17 @@ impl Views {
 
     /// Begins the wait for the other nodes after boot.
     pub(super) fn begin_wait(&mut self, until: Now) {
-        self.lonely.until = Some(until);
+        self.boot_wait.until = Some(until);
     }
 
     /// Discards the wait so far. It begins again when the links are ready.
     pub(super) fn restart_wait(&mut self) {
-        self.lonely.until = None;
+        self.boot_wait.until = None;
     }
 
     /// Records whether the wait is over. A link that has just come up prolongs it.
     pub(super) fn note_wait(&mut self, over: bool) {
-        self.lonely.over = over;
+        self.boot_wait.over = over;
     }
 
     /// Takes an epoch that is newer than all known ones.
@@ -198,7 +198,7 @@ impl Views {
         self.left_out = None;
         self.give_up(MemberState::Observer);
         // This node already waited for the others after its boot.
-        self.lonely.over = true;
+        self.boot_wait.over = true;
     }
 
     /// Records whether some members cannot reach each other, and returns since when.
@@ -248,7 +248,7 @@ impl Views {
     /// Starts over as after a boot, because the duplicate of this node is gone.
     pub(super) fn observe_again(&mut self) {
         self.role = MemberState::Observer;
-        self.lonely = Lonely::default();
+        self.boot_wait = BootWait::default();
     }
 
     /// Records an epoch that others know.

@@ -81,7 +81,7 @@ impl Engine {
         self.config.timing.release.max(2 * self.punctuality())
     }
 
-    /// Resets the node if the loop stood still for so long that the watchdog should have fired, and
+    /// Resets the node if the loop stalled for so long that the watchdog should have fired, and
     /// a guarded group may still act here.
     pub(super) fn resist_waking(&mut self, overdue: Now) {
         let fired = self.watchdog.granted.is_some_and(|granted| overdue >= granted);

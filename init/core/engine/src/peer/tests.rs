@@ -30,10 +30,10 @@ fn met() -> Peer {
     let mut peer = Peer::default();
     assert_eq!(
         peer.hear(&arrival(900, LAN, 1, 5000, 9, false)),
-        Standpoint::Stale { doubtful: false }
+        FrameKind::Stale { doubtful: false }
     );
     assert!(peer.incarnation.is_none(), "an unproven incarnation is none");
-    assert_eq!(peer.hear(&arrival(1000, LAN, 1, 5100, 10, true)), Standpoint::First);
+    assert_eq!(peer.hear(&arrival(1000, LAN, 1, 5100, 10, true)), FrameKind::First);
     peer.believe(&arrival(1000, LAN, 1, 0, 10, true), testing::reported());
     peer
 }
@@ -47,27 +47,27 @@ fn a_life_proves_itself_by_an_echo() {
 #[test]
 fn sequences_grow_on_each_path() {
     let mut peer = met();
-    assert_eq!(peer.hear(&arrival(1001, LAN, 1, 5100, 10, true)), Standpoint::Late);
+    assert_eq!(peer.hear(&arrival(1001, LAN, 1, 5100, 10, true)), FrameKind::Late);
     assert_eq!(
         peer.hear(&arrival(1011, LAN, 1, 5100, 10, true)),
-        Standpoint::Replayed { deep: false },
+        FrameKind::Replayed { deep: false },
         "later than a network is"
     );
     assert_eq!(
         peer.hear(&arrival(1011, LAN, 1, 5000, 9, true)),
-        Standpoint::Replayed { deep: false }
+        FrameKind::Replayed { deep: false }
     );
     assert_eq!(
         peer.hear(&arrival(1012, SERIAL, 1, 5100, 10, true)),
-        Standpoint::Echo,
+        FrameKind::Echo,
         "another path"
     );
-    assert_eq!(peer.hear(&arrival(1100, LAN, 1, 5200, 11, true)), Standpoint::News);
+    assert_eq!(peer.hear(&arrival(1100, LAN, 1, 5200, 11, true)), FrameKind::News);
     peer.believe(&arrival(1100, LAN, 1, 0, 11, true), testing::reported());
-    assert_eq!(peer.hear(&arrival(9000, LAN, 1, 5200, 500, true)), Standpoint::News);
+    assert_eq!(peer.hear(&arrival(9000, LAN, 1, 5200, 500, true)), FrameKind::News);
     assert_eq!(
         peer.hear(&arrival(9000, LAN, 1, 5200, 10, true)),
-        Standpoint::Replayed { deep: true }
+        FrameKind::Replayed { deep: true }
     );
 }
 
@@ -76,7 +76,7 @@ fn a_recording_of_an_earlier_life_displaces_nothing() {
     let mut peer = met();
     for seq in 1..50 {
         let verdict = peer.hear(&arrival(1000 + seq * 100, LAN, 77, 1, seq, false));
-        assert_eq!(verdict, Standpoint::Stale { doubtful: seq > 11 });
+        assert_eq!(verdict, FrameKind::Stale { doubtful: seq > 11 });
     }
     assert_eq!(peer.incarnation.as_ref().map(|incarnation| incarnation.boot), Some(BootId(1)));
     assert_eq!(peer.incarnation.as_ref().map(|incarnation| incarnation.fresh_at), Some(ms(1000)));
@@ -100,12 +100,12 @@ fn a_restart_is_younger_than_the_silence() {
     let mut peer = met();
     assert_eq!(
         peer.hear(&arrival(1300, LAN, 2, 200, 1, true)),
-        Standpoint::Restarted { old: BootId(1), silent: ms(300) }
+        FrameKind::Restarted { old: BootId(1), silent: ms(300) }
     );
     peer.believe(&arrival(1300, LAN, 2, 0, 1, true), testing::reported());
     assert_eq!(
         peer.hear(&arrival(1400, LAN, 1, 5500, 99, true)),
-        Standpoint::Replayed { deep: true }
+        FrameKind::Replayed { deep: true }
     );
     assert_eq!(peer.incarnation.as_ref().map(|incarnation| incarnation.boot), Some(BootId(2)));
 }
@@ -115,17 +115,17 @@ fn a_second_machine_is_older_than_the_silence() {
     let mut peer = met();
     assert_eq!(
         peer.hear(&arrival(1300, LAN, 2, 300, 1, true)),
-        Standpoint::Twin { kept: BootId(1) }
+        FrameKind::Twin { kept: BootId(1) }
     );
     assert_eq!(peer.incarnation.as_ref().map(|incarnation| incarnation.boot), Some(BootId(1)));
     let dead = peer.incarnation.as_mut().expect("met");
     dead.dead = true;
     assert_eq!(
         peer.hear(&arrival(9000, LAN, 2, 8000, 9, true)),
-        Standpoint::Twin { kept: BootId(1) }
+        FrameKind::Twin { kept: BootId(1) }
     );
     let after = Arrival { removed: true, ..arrival(9100, LAN, 2, 8100, 10, true) };
-    assert_eq!(peer.hear(&after), Standpoint::Replaced { old: BootId(1), silent: ms(8100) });
+    assert_eq!(peer.hear(&after), FrameKind::Replaced { old: BootId(1), silent: ms(8100) });
 }
 
 #[test]
@@ -137,33 +137,33 @@ fn heartbeat_that_waited_during_a_stall_makes_no_duplicate() {
     // It booted at 2300. The old incarnation's grant lasts until that is dead.
     let newcomer = |now, seq| arrival(now, LAN, 2, now - 2300, seq, true);
     for (now, seq) in [(2500, 5), (2850, 6)] {
-        assert_eq!(peer.hear(&newcomer(now, seq)), Standpoint::Stale { doubtful: false });
+        assert_eq!(peer.hear(&newcomer(now, seq)), FrameKind::Stale { doubtful: false });
     }
     peer.incarnation.as_mut().expect("met").dead = true;
-    assert!(matches!(peer.hear(&newcomer(2950, 7)), Standpoint::Replaced { .. }));
+    assert!(matches!(peer.hear(&newcomer(2950, 7)), FrameKind::Replaced { .. }));
 }
 
 #[test]
 fn our_own_standstill_makes_nobody_a_twin() {
     let mut peer = met();
-    // This node stood still for 700 of the 1790 ms. A restart 190 ms ago explains the rest.
+    // This node stalled for 700 of the 1790 ms. A restart 190 ms ago explains the rest.
     peer.incarnation.as_mut().expect("met").excused = ms(700);
     let newcomer = |now, seq| arrival(now, LAN, 2, 1600 + now - 2790, seq, true);
     assert_eq!(
         peer.hear(&newcomer(2790, 5)),
-        Standpoint::Stale { doubtful: false },
+        FrameKind::Stale { doubtful: false },
         "the old incarnation may have spoken meanwhile"
     );
     let mut waited = peer.clone();
-    assert!(matches!(waited.hear(&newcomer(3090, 6)), Standpoint::Restarted { .. }));
+    assert!(matches!(waited.hear(&newcomer(3090, 6)), FrameKind::Restarted { .. }));
     let mut dead = peer.clone();
     dead.incarnation.as_mut().expect("met").dead = true;
-    assert!(matches!(dead.hear(&newcomer(2900, 6)), Standpoint::Replaced { .. }));
+    assert!(matches!(dead.hear(&newcomer(2900, 6)), FrameKind::Replaced { .. }));
     assert!(peer.knocks(ms(2800), ms(300)) && !peer.knocks(ms(3200), ms(300)));
     let old = arrival(2800, LAN, 1, 6900, 40, true);
-    assert_eq!(peer.hear(&old), Standpoint::News);
+    assert_eq!(peer.hear(&old), FrameKind::News);
     peer.believe(&old, testing::reported());
-    assert_eq!(peer.hear(&newcomer(2900, 6)), Standpoint::Twin { kept: BootId(1) });
+    assert_eq!(peer.hear(&newcomer(2900, 6)), FrameKind::Twin { kept: BootId(1) });
 }
 
 #[test]
@@ -171,9 +171,9 @@ fn a_successor_outlasts_a_dead_life_that_nobody_may_remove() {
     let mut peer = met();
     // A pause hid the silence, so the newcomer seems older than it is.
     let newcomer = |now, seq| arrival(now, LAN, 2, now - 900, seq, true);
-    let twin = Standpoint::Twin { kept: BootId(1) };
+    let twin = FrameKind::Twin { kept: BootId(1) };
     assert_eq!(peer.hear(&newcomer(1200, 1)), twin);
     peer.incarnation.as_mut().expect("met").dead = true;
     assert_eq!(peer.hear(&newcomer(9100, 2)), twin);
-    assert!(matches!(peer.hear(&newcomer(9200, 3)), Standpoint::Replaced { .. }));
+    assert!(matches!(peer.hear(&newcomer(9200, 3)), FrameKind::Replaced { .. }));
 }

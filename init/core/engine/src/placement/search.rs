@@ -20,7 +20,7 @@ struct Value {
     /// Groups that run.
     placed: u64,
     /// The groups of `placed` on a node that may run them.
-    well: u64,
+    on_fit_nodes: u64,
     /// The groups of `well` that clients reach.
     served: u64,
     /// Number of groups that stay, or go to a requested place.
@@ -37,7 +37,7 @@ impl Value {
     fn and(self, other: Value) -> Value {
         Value {
             placed: self.placed | other.placed,
-            well: self.well | other.well,
+            on_fit_nodes: self.on_fit_nodes | other.on_fit_nodes,
             served: self.served | other.served,
             kept: self.kept + other.kept,
             which: self.which | other.which,
@@ -68,7 +68,7 @@ struct Tie {
 struct Search {
     rows: Vec<Row, { limits::PLACED }>,
     /// The most that the rows from each one on can add.
-    hope: [Value; limits::PLACED + 1],
+    upper_bound: [Value; limits::PLACED + 1],
     room: Room,
     at: [Option<NodeId>; limits::PLACED],
     best: Option<(Value, [Option<NodeId>; limits::PLACED])>,
@@ -79,7 +79,7 @@ struct Search {
 pub(super) fn arrange(scene: &Scene<'_>, order: &[usize], room: Room, placed: &mut [Placed]) {
     let mut search = Search {
         rows: Vec::new(),
-        hope: [Value::default(); limits::PLACED + 1],
+        upper_bound: [Value::default(); limits::PLACED + 1],
         room,
         at: [None; limits::PLACED],
         best: None,
@@ -132,7 +132,7 @@ fn row(scene: &Scene<'_>, group: usize, placed: &[Placed], before: &[Row]) -> Ro
         let sticky = if stays { i64::from(rule.stickiness) } else { 0 };
         let value = Value {
             placed: bit,
-            well: bit,
+            on_fit_nodes: bit,
             served: if serves(node) { bit } else { 0 },
             kept: u32::from(kept),
             which: if asked || (kept && preferred.is_none()) { bit } else { 0 },
@@ -160,7 +160,7 @@ fn open(scene: &Scene<'_>, group: usize, placed: &[Placed]) -> NodeSet {
     scene.eligible(group).both(scene.beside(group, placed))
 }
 
-/// The node of an operator's open order for a group, if the group can go there.
+/// The node of an operator's open command for a group, if the group can go there.
 fn preferred(scene: &Scene<'_>, group: usize, placed: &[Placed]) -> Option<NodeId> {
     let (node, pending) = scene.states[group].prefer?;
     let can = open(scene, group, placed).contains(node);
@@ -169,7 +169,7 @@ fn preferred(scene: &Scene<'_>, group: usize, placed: &[Placed]) -> Option<NodeI
 }
 
 /// Nodes that are as good as a group's present place: by `failback`, with a group that it must be
-/// with, and by the order for a group that must be with it.
+/// with, and by the command for a group that must be with it.
 fn drawn(scene: &Scene<'_>, group: usize, placed: &[Placed]) -> NodeSet {
     let better = |group: usize| match home(scene, group, placed) {
         Some(home) => scene.better(group, home, open(scene, group, placed)),
@@ -240,17 +240,17 @@ impl Search {
                 Affinity::Must | Affinity::Never => 0,
             });
             let alone = row.choices.first().map_or(Value::default(), |best| best.1);
-            let hope = Value { score: friends.sum(), ..Value::default() };
-            self.hope[n] = self.hope[n + 1].and(alone).and(hope);
+            let upper_bound = Value { score: friends.sum(), ..Value::default() };
+            self.upper_bound[n] = self.upper_bound[n + 1].and(alone).and(upper_bound);
         }
     }
 
     /// Tries the places of row `n` and of those after it. `value` is that of the rows before.
     fn descend(&mut self, n: usize, value: Value) {
         let known = self.best.as_ref().map(|(value, _)| *value);
-        if known
-            .is_some_and(|known| value.and(self.hope[n]) <= known || self.tries >= limits::TRIES)
-        {
+        if known.is_some_and(|known| {
+            value.and(self.upper_bound[n]) <= known || self.tries >= limits::TRIES
+        }) {
             return;
         }
         self.tries += 1;

@@ -107,7 +107,7 @@ fn check(one: One, expect: Placed) {
         states: &[State {
             known: one.members,
             banned: one.banned,
-            unwell: NodeSet::EMPTY,
+            unhealthy: NodeSet::EMPTY,
             holders: set(one.holder),
             planned: set(one.planned),
             prefer: one.prefer,

@@ -23,8 +23,8 @@ pub enum Verdict {
     Standby,
     /// The group failed there, or another machine has its address.
     Banned,
-    /// The node is too ill for it.
-    Unwell,
+    /// The node is too unhealthy for it.
+    Unhealthy,
     /// The node reaches fewer of its servers than others do.
     CutOff,
     /// No instance that it could promote runs there.
@@ -67,7 +67,7 @@ pub fn verdict(scene: &Scene<'_>, placed: &[Placed], group: usize, node: NodeId)
         (nodes.leaving, Verdict::Leaving),
         (nodes.standby, Verdict::Standby),
         (state.banned.union(scene.without_instance(group)), Verdict::Banned),
-        (state.unwell, Verdict::Unwell),
+        (state.unhealthy, Verdict::Unhealthy),
         (scene.without_servers(group), Verdict::CutOff),
         (state.unfit, Verdict::Unfit),
     ];

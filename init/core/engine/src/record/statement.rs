@@ -25,7 +25,7 @@ pub(crate) enum Statement {
     /// The right in the sender's memory. It could not read its disk, which may have another one.
     HoldsAtLeast(Option<Generation>),
     /// Only on disk: the right is for the replica with this
-    /// [`crate::surface::CopyStatus::data_id`].
+    /// [`crate::surface::ReplicaStatus::data_id`].
     DataId(u32),
     /// The replicas are in sync, so the partner may take this right.
     Offers(Generation),

@@ -86,9 +86,10 @@ fn a_table_is_no_heartbeat_and_a_heartbeat_no_table() {
 
 #[test]
 fn authentic_values_out_of_range_are_refused() {
-    let strange = Register { stamp: Stamp { node: NodeId(32), ..register().stamp }, ..register() };
+    let holds_unknown_group =
+        Register { stamp: Stamp { node: NodeId(32), ..register().stamp }, ..register() };
     let late = Register { stamp: Stamp { epoch: COUNT_LIMIT, ..register().stamp }, ..register() };
-    for wrong in [strange, late] {
+    for wrong in [holds_unknown_group, late] {
         let block = codec().seal_table(7, [wrong].into_iter());
         assert_eq!(codec().open_table(&block), Err(Unreadable::NotOurs));
     }

@@ -1,7 +1,7 @@
 //! Formats the reasons for and against nodes.
 //!
 //! There are two forms of a verdict: a short one after the node's name, for lists; and a sentence
-//! for an operator whose order it blocks.
+//! for an operator whose command it blocks.
 
 use core::fmt::{Result, Write};
 
@@ -24,7 +24,7 @@ impl Verdict {
             Verdict::Leaving => text.put("shutting down"),
             Verdict::Standby => text.put("on standby"),
             Verdict::Banned => text.put("it failed there"),
-            Verdict::Unwell => text.put("unhealthy"),
+            Verdict::Unhealthy => text.put("unhealthy"),
             Verdict::CutOff => text.put("it does not reach the servers"),
             Verdict::Unfit => text.put("no instance or data is ready there"),
             Verdict::Without(with) => {
@@ -121,7 +121,7 @@ impl<W: Write> Text<'_, W> {
                 self.put(" failed on ")?;
                 self.node(node)
             }
-            Verdict::Unwell => {
+            Verdict::Unhealthy => {
                 self.of_node(what, " is too unhealthy for ")?;
                 self.group(group)
             }

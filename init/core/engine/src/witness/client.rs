@@ -132,7 +132,7 @@ impl Client {
         let sent = sent.filter(|sent| now.saturating_sub(*sent) <= self.wait);
         let sent = sent.ok_or(Reject::Stale)?;
         let before = self.newest.replace((answer, now));
-        if before.is_none_or(|(_, at)| now.saturating_sub(at) > self.patience()) {
+        if before.is_none_or(|(_, at)| now.saturating_sub(at) > self.timeout()) {
             self.since = now;
         }
         Ok(Heard {
@@ -159,7 +159,7 @@ impl Client {
     pub fn reach(&self, now: Now) -> Reach {
         match self.newest {
             None => Reach::Never,
-            Some((_, at)) if now.saturating_sub(at) > self.patience() => Reach::LostSince(at),
+            Some((_, at)) if now.saturating_sub(at) > self.timeout() => Reach::LostSince(at),
             Some(_) => Reach::Since(self.since),
         }
     }
@@ -179,7 +179,7 @@ impl Client {
 
     /// Time without an answer after which the witness counts as out of reach. At 30 % loss each way
     /// half of all questions go unanswered.
-    pub fn patience(&self) -> Now {
+    pub fn timeout(&self) -> Now {
         limits::PING_SILENCE * self.wait
     }
 }

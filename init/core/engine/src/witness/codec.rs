@@ -9,8 +9,8 @@
 //!
 //! Every release knows the question of kind 1 and the answer of kind 2. The other kinds append a
 //! field to one of those, and older releases reject them. So a node shows what it reads by the two
-//! lowest bits of the echoed clock (`Dialect`), and sends requests only to a witness that shows
-//! records.
+//! lowest bits of the echoed clock (`AnswerFormat`), and sends requests only to a witness that
+//! shows records.
 //!
 //! | kind | appends | to |
 //! | --- | --- | --- |
@@ -68,7 +68,7 @@ pub struct Question {
 
 /// The newest kind of answer that a node reads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Dialect {
+pub(super) enum AnswerFormat {
     Plain,
     /// Releases up to 0.5.0 prove by [`Answer::last_rival`] that a replica is current.
     Rival,
@@ -156,7 +156,8 @@ impl Challenge {
         Challenge { life, at: u64::try_from(now.as_micros()).unwrap_or(u64::MAX) & !3 }
     }
 
-    /// The echo of [`Dialect::Records`]. It is never later, whichever release made the challenge.
+    /// The echo of [`AnswerFormat::Records`]. It is never later, whichever release made the
+    /// challenge.
     pub(super) fn echo(self) -> Challenge {
         Challenge { at: (self.at & !3).saturating_sub(3), ..self }
     }
@@ -167,11 +168,11 @@ impl Challenge {
     }
 
     /// What the node of this echo reads.
-    pub(super) fn dialect(self) -> Dialect {
+    pub(super) fn answer_format(self) -> AnswerFormat {
         match self.at & 3 {
-            1 => Dialect::Records,
-            3 => Dialect::Rival,
-            _ => Dialect::Plain,
+            1 => AnswerFormat::Records,
+            3 => AnswerFormat::Rival,
+            _ => AnswerFormat::Plain,
         }
     }
 }
@@ -323,8 +324,8 @@ impl Codec {
     }
 }
 
-/// The cluster id in a message. `None` if the bytes are no message. A witness chooses the keys to
-/// try by it, before anything is authentic.
+/// The cluster id in a message. `None` if the bytes are not a message. A witness chooses the keys
+/// to try by it, before anything is authentic.
 pub fn cluster_of(bytes: &[u8]) -> Option<u32> {
     let id = bytes.get(2..HEADER)?.try_into().ok()?;
     (bytes[0] == VERSION).then(|| u32::from_le_bytes(id))

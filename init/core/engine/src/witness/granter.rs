@@ -5,7 +5,7 @@
 
 use heapless::Vec;
 
-use super::codec::{Dialect, millis};
+use super::codec::{AnswerFormat, millis};
 use super::{Answer, Challenge, Holder, Kept, Question, Word};
 use crate::limits;
 use crate::record::{Records, Table};
@@ -24,7 +24,7 @@ pub struct Granter {
     hold_off: Now,
     /// Until then, nothing is granted.
     free_at: Now,
-    lives: Vec<Life, { limits::WITNESS_LIVES }>,
+    incarnations: Vec<KnownIncarnation, { limits::WITNESS_INCARNATIONS }>,
     /// By node: the stamp of its newest grant, or 0. See [`Granter::stamp`].
     stamps: [u64; limits::NODES],
     records: Records,
@@ -33,7 +33,7 @@ pub struct Granter {
 
 /// An incarnation of a node that asked a fresh question lately.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
-struct Life {
+struct KnownIncarnation {
     node: NodeId,
     boot: BootId,
     /// The number of its newest question.
@@ -51,7 +51,7 @@ impl Granter {
             life,
             hold_off,
             free_at: now + hold_off,
-            lives: Vec::new(),
+            incarnations: Vec::new(),
             stamps: [0; limits::NODES],
             records: Records::new(life, stored),
             is_disk_failing: false,
@@ -88,7 +88,7 @@ impl Granter {
         }
         let word =
             if self.remember(now, question) { self.decide(now, question) } else { Word::Unproven };
-        let dialect = self.dialect(question);
+        let answer_format = self.answer_format(question);
         let kept = Kept { records: self.records.shown(), is_failing: self.is_disk_failing };
         let rivals = self.stamps.iter().enumerate().filter(|(n, _)| *n != question.node.index());
         Ok(Answer {
@@ -99,14 +99,17 @@ impl Granter {
             challenge: Challenge::new(self.life, now),
             word,
             holder: self.holder(now, question),
-            last_rival: rivals.map(|(_, stamp)| *stamp).max().filter(|_| dialect == Dialect::Rival),
-            kept: (dialect == Dialect::Records).then_some(kept),
+            last_rival: rivals
+                .map(|(_, stamp)| *stamp)
+                .max()
+                .filter(|_| answer_format == AnswerFormat::Rival),
+            kept: (answer_format == AnswerFormat::Records).then_some(kept),
         })
     }
 
     /// The valid grants: node, side, and end.
     pub fn words(&self, now: Now) -> impl Iterator<Item = (NodeId, NodeSet, Now)> + '_ {
-        self.lives
+        self.incarnations
             .iter()
             .filter_map(move |life| life.word(now).map(|(side, until)| (life.node, side, until)))
     }
@@ -117,18 +120,18 @@ impl Granter {
     }
 
     /// Another release may have made the challenge of another incarnation.
-    fn dialect(&self, question: &Question) -> Dialect {
+    fn answer_format(&self, question: &Question) -> AnswerFormat {
         let heard = question.heard.filter(|heard| heard.life == self.life);
-        heard.map_or(Dialect::Plain, Challenge::dialect)
+        heard.map_or(AnswerFormat::Plain, Challenge::answer_format)
     }
 
     /// Drops incarnations that no longer matter.
     fn forget(&mut self, now: Now) {
-        self.lives.retain(|life| now <= life.until || life.word(now).is_some());
+        self.incarnations.retain(|life| now <= life.until || life.word(now).is_some());
     }
 
-    fn known(&self, question: &Question) -> Option<&Life> {
-        self.lives.iter().find(|life| life.asked(question))
+    fn known(&self, question: &Question) -> Option<&KnownIncarnation> {
+        self.incarnations.iter().find(|life| life.asked(question))
     }
 
     /// Records a fresh question. False if it is not fresh, or if there is no room to remember it.
@@ -148,15 +151,15 @@ impl Granter {
             return false;
         }
         let until = now + question.wait();
-        match self.lives.iter_mut().find(|life| life.asked(question)) {
+        match self.incarnations.iter_mut().find(|life| life.asked(question)) {
             Some(life) => {
                 life.seq = question.seq;
                 life.until = life.until.max(until);
                 true
             }
             None => self
-                .lives
-                .push(Life {
+                .incarnations
+                .push(KnownIncarnation {
                     node: question.node,
                     boot: question.boot(),
                     seq: question.seq,
@@ -186,10 +189,10 @@ impl Granter {
             return Word::Taken;
         }
         // With this vote, a node of an older release may write alone without a claim.
-        if self.dialect(question) != Dialect::Records && !self.records.erase(|_| true) {
+        if self.answer_format(question) != AnswerFormat::Records && !self.records.erase(|_| true) {
             return Word::HoldingOff(1);
         }
-        let asker = self.lives.iter_mut().find(|life| life.asked(question));
+        let asker = self.incarnations.iter_mut().find(|life| life.asked(question));
         let Some(asker) = asker else {
             return Word::Unproven;
         };
@@ -206,8 +209,8 @@ impl Granter {
     }
 
     /// A grant that excludes this question's side.
-    fn in_the_way(&self, now: Now, question: &Question) -> Option<&Life> {
-        self.lives.iter().find(|life| {
+    fn in_the_way(&self, now: Now, question: &Question) -> Option<&KnownIncarnation> {
+        self.incarnations.iter().find(|life| {
             life.word(now).is_some_and(|(side, _)| {
                 if life.asked(question) {
                     // The node may still act by the grant for the other side.
@@ -226,12 +229,12 @@ impl Granter {
             .in_the_way(now, question)
             .filter(|_| wants)
             .or_else(|| self.known(question).filter(|life| life.word(now).is_some()))
-            .or_else(|| self.lives.iter().find(|life| life.word(now).is_some()))?;
+            .or_else(|| self.incarnations.iter().find(|life| life.word(now).is_some()))?;
         told.word(now).map(|(_, until)| Holder { node: told.node, left: millis(until - now) })
     }
 }
 
-impl Life {
+impl KnownIncarnation {
     fn asked(&self, question: &Question) -> bool {
         self.node == question.node && self.boot == question.boot()
     }

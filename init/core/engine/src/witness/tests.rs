@@ -529,7 +529,7 @@ fn a_challenge_from_the_future_means_that_the_witness_was_set_back() {
 #[test]
 fn more_lives_than_it_can_remember_are_not_believed() {
     let mut room = Room::new();
-    for boot in 0..limits::WITNESS_LIVES as u64 {
+    for boot in 0..limits::WITNESS_INCARNATIONS as u64 {
         let mut client = room.acquainted(A, boot);
         assert_eq!(room.ask(&mut client, NOBODY), Word::Idle);
     }
@@ -678,7 +678,7 @@ mod schedules {
     }
 
     /// One incarnation of one node.
-    struct Life {
+    struct KnownIncarnation {
         node: NodeId,
         client: Client,
         clock: Clock,
@@ -740,7 +740,7 @@ mod schedules {
         witness: Clock,
         witness_lives: u64,
         hold_off: Now,
-        lives: Vec<Life>,
+        incarnations: Vec<KnownIncarnation>,
         questions: Vec<WitnessFrame>,
         answers: Vec<WitnessFrame>,
         granted: usize,
@@ -762,7 +762,7 @@ mod schedules {
                 witness,
                 witness_lives: 0,
                 hold_off,
-                lives: Vec::new(),
+                incarnations: Vec::new(),
                 questions: Vec::new(),
                 answers: Vec::new(),
                 granted: 0,
@@ -778,13 +778,13 @@ mod schedules {
             let lease = lease(node.index());
             let release = release(node.index());
             let wait = timing::wait_bound(lease, release);
-            let boot = self.lives.len() as u64;
-            self.lives.push(Life {
+            let boot = self.incarnations.len() as u64;
+            self.incarnations.push(KnownIncarnation {
                 node,
                 client: Client::new(CLUSTER, &key(), node, BootId(boot), wait),
                 clock: Clock {
                     began: self.now,
-                    permille: self.rates[(self.lives.len() + 1) % self.rates.len()],
+                    permille: self.rates[(self.incarnations.len() + 1) % self.rates.len()],
                 },
                 lease,
                 release,
@@ -814,8 +814,8 @@ mod schedules {
                 }
                 Step::Restart(node) => {
                     let node = NodeId::from_index(node % self.nodes);
-                    let mut lives = self.lives.iter_mut().rev();
-                    if let Some(life) = lives.find(|life| life.node == node && !life.gone) {
+                    let mut incarnations = self.incarnations.iter_mut().rev();
+                    if let Some(life) = incarnations.find(|life| life.node == node && !life.gone) {
                         life.gone = true;
                     }
                     self.boot(node);
@@ -825,8 +825,8 @@ mod schedules {
         }
 
         fn ask(&mut self, life: usize, side: usize) {
-            let n = self.lives.len();
-            let life = &mut self.lives[life % n];
+            let n = self.incarnations.len();
+            let life = &mut self.incarnations[life % n];
             // In a pair each node asks for itself, otherwise for a half.
             let side = if self.sides.is_empty() {
                 [NodeSet::only(life.node), NOBODY][usize::from(side.is_multiple_of(8))]
@@ -855,8 +855,8 @@ mod schedules {
         }
 
         fn answer(&mut self, back: usize, life: usize) {
-            let n = self.lives.len();
-            let life = &mut self.lives[life % n];
+            let n = self.incarnations.len();
+            let life = &mut self.incarnations[life % n];
             let Some(at) = self.answers.len().checked_sub(1 + back) else {
                 return;
             };
@@ -878,7 +878,7 @@ mod schedules {
 
         /// The grants that are in use now, as (incarnation, node, side).
         fn acting(&self) -> impl Iterator<Item = (usize, NodeId, NodeSet)> + '_ {
-            let living = self.lives.iter().enumerate().filter(|(_, life)| !life.gone);
+            let living = self.incarnations.iter().enumerate().filter(|(_, life)| !life.gone);
             living.flat_map(move |(n, life)| {
                 let acts = life.acts.iter().filter(|(_, until)| self.now < *until);
                 acts.map(move |(side, _)| (n, life.node, *side))

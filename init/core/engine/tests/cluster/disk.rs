@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use kodo_engine::config::Config;
-use kodo_engine::surface::{Command, DiskTrouble, Event};
+use kodo_engine::surface::{Command, DiskFailure, Event};
 use kodo_engine::{Key, NodeId, limits};
 
 use crate::world::{A, B, WWW, World, ms};
@@ -46,7 +46,7 @@ fn kept(world: &World) -> bool {
     })
 }
 
-fn troubles(world: &World, n: usize) -> Vec<DiskTrouble> {
+fn troubles(world: &World, n: usize) -> Vec<DiskFailure> {
     let of = world.log.iter().filter(|(_, who, ..)| *who == n);
     of.filter_map(|(_, _, event, _)| match event {
         Event::Disk { trouble } => Some(*trouble),
@@ -193,7 +193,7 @@ fn a_disk_that_hangs_is_an_alert_and_nothing_else() {
     assert!((50..=70).contains(&busy), "{busy} beats a second, on all paths of both");
     assert!(world.serves(A) && world.changes_since(begin) == 0, "no failover");
     let told = troubles(&world, A);
-    assert!(matches!(told[..], [DiskTrouble::Overdue(_)]), "{told:?}");
+    assert!(matches!(told[..], [DiskFailure::Overdue(_)]), "{told:?}");
     let of = |w: &World, who| w.engine(B).keeps(who);
     assert_eq!((of(&world, NODE1), of(&world, NODE2)), (Some(false), Some(true)));
     // A newer order follows meanwhile. The newest table is written when the disk recovers.
@@ -232,7 +232,7 @@ fn a_disk_that_dies_while_nobody_wishes_anything_is_told_within_the_hour() {
     world.power_off(B);
     world.machines[A].disk.errno = Some(5);
     world.run(limits::STATE_PROOF);
-    assert_eq!(troubles(&world, A), [DiskTrouble::Refused(5)]);
+    assert_eq!(troubles(&world, A), [DiskFailure::Refused(5)]);
     assert_eq!(world.engine(A).keeps(NODE1), Some(false));
 }
 
@@ -246,7 +246,7 @@ fn a_refused_write_is_told_and_tried_again_and_costs_no_older_table() {
     }
     commands(&mut world, A, &[Command::Maintenance(false)]);
     world.run(limits::STATE_RETRY * 3);
-    assert_eq!(troubles(&world, B), [DiskTrouble::Refused(5)]);
+    assert_eq!(troubles(&world, B), [DiskFailure::Refused(5)]);
     assert!(world.machines[B].disk.writes >= 4, "three attempts");
     for n in [A, B] {
         world.machines[n].disk.errno = None;
@@ -269,7 +269,7 @@ fn a_partition_that_never_comes_is_told_once_and_the_node_serves() {
     world.until("node1 serves", ms(5000), |w| w.serves(A));
     world.run(ms(40_000));
     let told = troubles(&world, A);
-    assert!(matches!(told[..], [DiskTrouble::Unread(_)]), "{told:?}");
+    assert!(matches!(told[..], [DiskFailure::Unread(_)]), "{told:?}");
     assert_eq!(world.machines[A].disk.writes, 0, "what was not read is not written over");
     assert_eq!(world.changes_since(ms(1_006_000)), 0);
 }
@@ -300,9 +300,9 @@ fn what_is_not_kodo_s_is_never_written_over_and_a_damaged_table_is() {
     world.until("node1 serves", ms(5000), |w| w.serves(A));
     commands(&mut world, A, &[Command::Maintenance(true)]);
     world.run(ms(1000));
-    assert_eq!(troubles(&world, A), [DiskTrouble::Foreign]);
+    assert_eq!(troubles(&world, A), [DiskFailure::Foreign]);
     assert_eq!(world.machines[A].disk.writes, 0);
-    assert_eq!(troubles(&world, B), [DiskTrouble::Unreadable]);
+    assert_eq!(troubles(&world, B), [DiskFailure::Unreadable]);
     assert_eq!(world.engine(B).keeps(NODE2), Some(true));
 }
 

@@ -229,7 +229,7 @@ fn what_may_still_act_is_taken_over_by_nobody() {
     assert_eq!(world.engine(A).stuck_on(DB), Some(NodeId(1)));
     let again = Command::Move(DB, NodeId(0), false);
     assert_eq!(world.command(A, again), Err(Refusal::Blocked));
-    // An operator's order repeats the stop, and then the group moves as ordered.
+    // An operator's command repeats the stop, and then the group moves as ordered.
     world.machines[B].manners[BASE.index()].stuck = false;
     world.command(C, Command::Cleanup(DB)).expect("taken");
     world.until("moved", ms(2000), |w| acts(w, C, BASE));

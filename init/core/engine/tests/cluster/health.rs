@@ -1,4 +1,4 @@
-//! An ill node: its groups leave it if the file says so, only once, and not after a burst.
+//! An unhealthy node: its groups leave it if the file says so, only once, and not after a burst.
 
 use kodo_engine::NodeId;
 use kodo_engine::config::HealthRule;
@@ -25,7 +25,7 @@ fn a_group_leaves_an_ill_node_once_and_stays_away() {
     assert!(world.serves(B) || world.serves(C), "it left");
     assert_eq!(world.engine(C).health(NodeId(0)), Health::Red);
     assert!(!world.said(A, "this node is unhealthy").is_empty());
-    // It is well again, but its readings flap: nothing moves back, and nothing is logged twice.
+    // It is healthy again, but its readings flap: nothing moves back, and nothing is logged twice.
     for _ in 0..4 {
         reads(&mut world, A, Health::Green, 30);
         reads(&mut world, A, Health::Red, 4);

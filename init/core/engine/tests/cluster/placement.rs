@@ -140,7 +140,7 @@ impl World {
             State {
                 known: members.minus(dice.some(all, 15)),
                 banned: dice.some(members, 6),
-                unwell: dice.some(members, 8),
+                unhealthy: dice.some(members, 8),
                 holders,
                 planned,
                 prefer: dice
@@ -178,7 +178,7 @@ impl World {
                     4 | 5 => Affinity::Score(dice.small::<Score>(9) - 4),
                     _ => continue,
                 };
-                // Excluded by `kodo-config`: a clone that must be with a group that is no clone,
+                // Excluded by `kodo-config`: a clone that must be with a group that is not a clone,
                 // and cycles.
                 let implied = |pair: &Colocation| (pair.group, pair.with) == (id(one), id(other));
                 let circle = (clone(one) && !clone(other)) || one < other;
@@ -318,7 +318,7 @@ impl<'a> Oracle<'a> {
             && !nodes.leaving.contains(node)
             && !nodes.standby.contains(node)
             && !state.banned.contains(node)
-            && !state.unwell.contains(node)
+            && !state.unhealthy.contains(node)
             && !state.unfit.contains(node)
     }
 
@@ -419,7 +419,7 @@ impl<'a> Oracle<'a> {
         }
     }
 
-    /// The node of an operator's order that is open and possible.
+    /// The node of an operator's command that is open and possible.
     fn open_order(&self, group: usize) -> Option<NodeId> {
         let (to, pending) = self.world.states[group].prefer?;
         let can = self.may(group, to) && self.beside_settled(group, to);
@@ -613,7 +613,7 @@ fn draw(world: &World) -> String {
             rule.failback,
             set(state.known),
             set(state.banned),
-            set(state.unwell),
+            set(state.unhealthy),
             set(state.unfit),
             &state.scores[..world.capacity.len()],
             set(state.holders),
@@ -687,7 +687,7 @@ fn what_the_file_forbids_never_happens() {
                 && !nodes.leaving.contains(node)
                 && !nodes.standby.contains(node)
                 && !state.banned.contains(node)
-                && !state.unwell.contains(node)
+                && !state.unhealthy.contains(node)
                 && !state.unfit.contains(node)
         };
         let context = || format!("seed {seed}\n{}{placed:?}", draw(&world));

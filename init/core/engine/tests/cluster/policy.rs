@@ -1,4 +1,4 @@
-//! Rules of the file and operators' orders that involve time: start order, clones, delays,
+//! Rules of the file and operators' commands that involve time: start order, clones, delays,
 //! maintenance. The test of placement covers where groups go.
 
 use std::time::Duration;

@@ -596,7 +596,7 @@ fn the_first_fresh_frame_silences_an_old_owner_at_once() {
     world.pause(A);
     world.until("node2 serves", ms(2000), |w| w.serves(B));
     world.run(ms(3000));
-    // The newest frame from node2 waits in the network card when the machine resumes.
+    // The newest frame from node2 waits in the NIC when the machine resumes.
     let newest =
         world.tape.iter().rev().find(|r| r.from == B && r.path == LAN).expect("beats").clone();
     world.resume(A);
@@ -795,7 +795,7 @@ fn a_stranger_that_has_gone_bars_nobody() {
     let (mut world, holder, other) = taken();
     world.machines[other].manners[VIP.index()].outcome = Report::Started;
     let tried = world.machines[other].starts[VIP.index()].len();
-    // The other node's check ends first. That is no reason to move.
+    // The other node's check ends first. That is not a reason to move.
     world.report(other, VIP, Report::Cleared);
     world.run(ms(3500));
     world.machines[holder].acts[VIP.index()] = true;

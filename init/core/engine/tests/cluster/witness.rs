@@ -35,7 +35,7 @@ fn isolate(world: &mut World) {
 
 fn granted(world: &World, n: usize) -> usize {
     let said = world.log.iter().filter(|(_, from, event, _)| {
-        let granted = matches!(event, Event::WitnessSaid { word: Word::Granted, .. });
+        let granted = matches!(event, Event::WitnessAnswered { word: Word::Granted, .. });
         *from == n && granted
     });
     said.count()

@@ -9,7 +9,7 @@ use std::collections::VecDeque;
 use std::time::Duration;
 
 use kodo_engine::config::{Config, Exclusivity, Group, Path, Resource, SplitBrain, ranked};
-use kodo_engine::reload::Unfit;
+use kodo_engine::staging::Unfit;
 use kodo_engine::surface::{
     Ack, Command, Effect, Event, Fatal, Health, MemberState, Reason, Refusal, Reject, Report,
 };
@@ -66,14 +66,14 @@ pub(crate) struct Manners {
 pub(crate) struct Machine {
     pub(crate) config: Config,
     pub(crate) engine: Option<Box<Engine>>,
-    /// World time of its last boot, its clock at that time, and the time in which it stood still
+    /// World time of its last boot, its clock at that time, and the time in which it stalled
     /// since.
     booted: Duration,
     uptime: Duration,
     stopped: Duration,
     /// How fast its clock runs, in parts per thousand.
     pub(crate) drift: i64,
-    /// Since when its clock stands still (paused), or its loop does (stalled).
+    /// Since when its clock stalls (paused), or its loop does (stalled).
     paused: Option<Duration>,
     stalled: bool,
     inbox: VecDeque<(PathId, Vec<u8>)>,
@@ -138,7 +138,7 @@ pub(crate) struct Recording {
     pub(crate) bytes: Vec<u8>,
 }
 
-/// The treatment of one frame by a wire: the delay of each copy that arrives.
+/// The treatment of one frame by a wire: the delay of each replica that arrives.
 type Wire = Box<dyn FnMut(&Passage) -> Vec<Duration>>;
 
 /// A frame that a wire is about to carry.

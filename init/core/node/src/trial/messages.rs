@@ -21,20 +21,20 @@ pub enum Subject {
 /// The result of a service's check command.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Check {
-    /// It has accepted the update.
+    /// It has accepted the change.
     Passed,
     /// The service has none.
     Absent,
     /// It has failed, but lacked something that a start has. So a restart decides.
     Doubtful,
-    /// It has refused the update.
+    /// It has refused the change.
     Failed,
 }
 
-/// How a running service gets an update.
+/// How a running service gets a change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Run {
-    /// It does not, before the update is active.
+    /// It does not, before the change is active.
     Untouched,
     /// It reads its new files.
     Reload,
@@ -45,7 +45,7 @@ pub enum Run {
     },
 }
 
-/// How a subject does with the update.
+/// How a subject does with the change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Evidence {
     /// All of it works.
@@ -67,14 +67,14 @@ pub struct Caveat {
 
 /// An input of the trial.
 #[derive(Clone, Copy, Debug)]
-pub enum News<'a> {
+pub enum TrialInput<'a> {
     /// The operator wants this tried. It replaces an attempt of the same kind.
     Try(Subject),
     /// The operator is still there.
     Reminder,
-    /// The operator has cancelled or replaced the update, or a helper has lost it.
+    /// The operator has cancelled or replaced the change, or a helper has lost it.
     Cancel,
-    /// An update has become active.
+    /// A change has become active.
     Activated,
     /// The answer to [`Task::Check`].
     Checked(Token, Check),
@@ -91,16 +91,16 @@ pub enum News<'a> {
     SignalIgnored(ServiceId),
 }
 
-/// An output of the trial. Each token is answered by [`News`].
+/// An output of the trial. Each token is answered by [`TrialInput`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Task {
-    /// Run the check command of a service on the update.
+    /// Run the check command of a service on the change.
     Check(Token, ServiceId),
     /// Put the subject into effect.
     Apply(Token, Subject),
     /// Report that the subject has passed, and whether it was in effect. If so, it stays.
     Pass(Subject, bool),
-    /// Return everything to the active update. Without a fault, nothing has failed.
+    /// Return everything to the active change. Without a fault, nothing has failed.
     Undo(Token, Option<(Subject, Fault)>),
 }
 

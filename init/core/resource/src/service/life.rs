@@ -12,7 +12,8 @@ use super::{
     limits,
 };
 use crate::Now;
-use crate::role::{Follows, Promotion};
+use crate::role::{Follows, Promotion, Wanted};
+use crate::service::probe::RunPhase;
 
 /// The state of a service, for the status.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -117,7 +118,7 @@ pub(crate) struct Service {
     attendance: Attendance,
     backoff: Backoff,
     /// Until then, [`Verdict::Overdue`] does not end a busy service.
-    spared_until: Now,
+    kill_paused_until: Now,
     /// Whether the last [`Event::Busy`] had a finding.
     reported_busy: bool,
     event: Option<Event>,
@@ -138,7 +139,7 @@ impl Service {
             held: false,
             attendance: Attendance::Nobody,
             backoff,
-            spared_until: Now::ZERO,
+            kill_paused_until: Now::ZERO,
             reported_busy: false,
             event: None,
             role_event: None,
@@ -177,7 +178,7 @@ impl Service {
                 self.goal = Goal::Start(reason);
                 self.spawn(now);
             }
-            Phase::Ready { .. } => self.say(Event::Started(self.index)),
+            Phase::Ready { .. } => self.report(Event::Started(self.index)),
             Phase::Killing { ask, give_up: None } => {
                 self.goal = Goal::Start(reason);
                 self.phase =
@@ -198,7 +199,7 @@ impl Service {
             | Phase::Held
             | Phase::Spawning { asked: false, .. } => {
                 self.phase = Phase::Down;
-                self.say(Event::Stopped(self.index));
+                self.report(Event::Stopped(self.index));
             }
             // It is not known yet whether there is a process that could get a TERM.
             Phase::Spawning { asked: true, .. } => self.kill(now),
@@ -271,7 +272,7 @@ impl Service {
         let follows = if self.config.told {
             self.role.promote(ready, until, reason)
         } else {
-            self.role.note(true, ready)
+            self.role.note(Wanted::Promoted, ready)
         };
         self.follow(now, follows);
     }
@@ -281,7 +282,7 @@ impl Service {
         let follows = if self.config.told {
             self.role.demote(until, at_once)
         } else {
-            self.role.note(false, true)
+            self.role.note(Wanted::Demoted, true)
         };
         match (follows, self.phase) {
             (Follows::Kill, Phase::Ready { .. }) => self.fail(now, FailedWhy::Deposed),
@@ -302,7 +303,7 @@ impl Service {
     /// its TERM.
     fn follow(&mut self, now: Now, follows: Follows) {
         match (follows, self.phase) {
-            (Follows::Say(word), _) => self.role_event = Some(word.of(self.index)),
+            (Follows::Report(word), _) => self.role_event = Some(word.of(self.index)),
             (Follows::Kill, Phase::Ready { .. }) => self.fail(now, FailedWhy::Role),
             (Follows::Kill, Phase::Terminating { .. }) => self.kill(now),
             (Follows::Kill | Follows::Nothing, _) => {}
@@ -361,8 +362,10 @@ impl Service {
     /// Handles the result of a probe. Ignored unless the service is starting or ready.
     pub(crate) fn probed(&mut self, now: Now, result: Probed) {
         let verdict = match &mut self.phase {
-            Phase::Starting { prober, .. } => prober.answered(now, result, true),
-            Phase::Ready { prober: Some(prober), .. } => prober.answered(now, result, false),
+            Phase::Starting { prober, .. } => prober.answered(now, result, RunPhase::Starting),
+            Phase::Ready { prober: Some(prober), .. } => {
+                prober.answered(now, result, RunPhase::Ready)
+            }
             _ => return,
         };
         self.judge(now, verdict);
@@ -396,7 +399,7 @@ impl Service {
     }
 
     /// Begins the running time limit again, because the service waits for its volume.
-    pub(crate) fn spare(&mut self, now: Now) {
+    pub(crate) fn extend_timeouts(&mut self, now: Now) {
         match &mut self.phase {
             Phase::Spawning { until, .. } => *until = after(now, self.config.start_timeout),
             Phase::Starting { until, prober } => {
@@ -428,11 +431,11 @@ impl Service {
                 self.fail(now, FailedWhy::Role);
             }
             Phase::Starting { prober, .. } => {
-                let verdict = prober.timer(now, true);
+                let verdict = prober.timer(now, RunPhase::Starting);
                 self.judge(now, verdict);
             }
             Phase::Ready { prober: Some(prober), .. } => {
-                let verdict = prober.timer(now, false);
+                let verdict = prober.timer(now, RunPhase::Ready);
                 self.judge(now, verdict);
             }
             Phase::Terminating { kill_at, .. } if *kill_at <= now => self.kill(now),
@@ -443,7 +446,7 @@ impl Service {
                 if give_up.is_some_and(|at| at <= now) {
                     *give_up = None;
                     self.goal = Goal::Stop;
-                    self.say(Event::StopFailed(self.index));
+                    self.report(Event::StopFailed(self.index));
                 }
             }
             _ => {}
@@ -528,13 +531,13 @@ impl Service {
 
     fn judge(&mut self, now: Now, verdict: Verdict) {
         match (self.phase, verdict) {
-            (Phase::Starting { prober, .. }, Verdict::Well) => self.ready(now, Some(prober)),
+            (Phase::Starting { prober, .. }, Verdict::Healthy) => self.ready(now, Some(prober)),
             // Failed probes do not count before the start timeout.
-            (Phase::Ready { .. }, Verdict::Ill) => self.fail(now, FailedWhy::Probe),
+            (Phase::Ready { .. }, Verdict::Unhealthy) => self.fail(now, FailedWhy::Probe),
             (Phase::Ready { .. }, Verdict::Overdue)
-                if now >= self.spared_until || self.busy().is_none() =>
+                if now >= self.kill_paused_until || self.busy().is_none() =>
             {
-                self.spared_until = after(now, limits::SPARE);
+                self.kill_paused_until = after(now, limits::KILL_PAUSE);
                 self.fail(now, FailedWhy::Busy);
             }
             _ => {}
@@ -559,7 +562,7 @@ impl Service {
 
     fn ready(&mut self, now: Now, prober: Option<Prober>) {
         self.phase = Phase::Ready { since: now, prober };
-        self.say(match self.goal {
+        self.report(match self.goal {
             Goal::Restart => return,
             Goal::Recover => Event::Recovered(self.index),
             Goal::Start(_) | Goal::Stop | Goal::FailStart(_) => Event::Started(self.index),
@@ -580,12 +583,12 @@ impl Service {
         }
         if self.attendance != Attendance::Nobody && self.role == Promotion::Plain {
             let was_starting = ready.is_none() && matches!(self.goal, Goal::Start(_));
-            self.say(Event::Parked { service: self.index, why, was_starting });
+            self.report(Event::Parked { service: self.index, why, was_starting });
             self.attendance = Attendance::Parked;
             self.goal = Goal::Recover;
         } else if ready.is_some() || matches!(self.goal, Goal::Recover | Goal::Restart) {
             self.goal = Goal::Recover;
-            self.say(Event::Failed(self.index, why));
+            self.report(Event::Failed(self.index, why));
         } else {
             self.goal = Goal::FailStart(why);
         }
@@ -605,12 +608,12 @@ impl Service {
         match self.goal {
             Goal::Stop => {
                 self.phase = Phase::Down;
-                self.say(Event::Stopped(self.index));
+                self.report(Event::Stopped(self.index));
             }
             Goal::FailStart(why) => {
                 self.goal = Goal::Stop;
                 self.phase = Phase::Down;
-                self.say(Event::StartFailed(self.index, why));
+                self.report(Event::StartFailed(self.index, why));
             }
             Goal::Start(_) | Goal::Restart => self.spawn(now),
             Goal::Recover => {
@@ -620,7 +623,7 @@ impl Service {
         }
     }
 
-    fn say(&mut self, event: Event) {
+    fn report(&mut self, event: Event) {
         self.event = Some(event);
     }
 }

@@ -22,14 +22,14 @@ pub const START_PROBE_DIVISOR: u32 = 16;
 pub const START_PROBE: Now = Now::from_millis(50);
 /// A service is no longer busy when its probe passes this long after it last was. Load comes in
 /// waves, and each end and new beginning is an alert.
-pub const CALM: Now = Now::from_secs(15);
+pub const BUSY_HOLD: Now = Now::from_secs(15);
 /// The same after it has turned a probe away. Such a server has no queue, so many probes in a row
 /// can find a free place while clients are still refused.
-pub const CALM_AFTER_REFUSAL: Now = Now::from_secs(60);
+pub const BUSY_HOLD_AFTER_REFUSAL: Now = Now::from_secs(60);
 /// After a service was killed at its `busy_timeout`, it is not killed for that reason again for
 /// this long. If it is full again, the kill has not helped, and another one would only drop its
 /// clients.
-pub const SPARE: Now = Now::from_secs(3600);
+pub const KILL_PAUSE: Now = Now::from_secs(3600);
 /// A service that has been ready for this long is not parked: it can start, so its failure counts.
 pub const PROVEN: Now = Now::from_secs(10);
 /// Doublings of the restart backoff. More are never needed, and would overflow in the end.

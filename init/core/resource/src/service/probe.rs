@@ -1,8 +1,8 @@
 //! The schedule and results of the probes in one run of a service.
 //!
 //! At most one probe is in flight. A probe without an answer in time has failed, and a late answer
-//! is ignored. A failure that load can cause as well is no reason to kill by itself: the service is
-//! examined, and the [`Finding`] decides.
+//! is ignored. A failure that load can cause as well is not a reason to kill by itself: the service
+//! is examined, and the [`Finding`] decides.
 
 use super::{Finding, ProbeConfig, Symptom, limits};
 use crate::Now;
@@ -24,9 +24,9 @@ pub(crate) enum Verdict {
     /// Undecided, or unchanged.
     Open,
     /// `rise` successes in a row, or it already has more clients than it takes.
-    Well,
+    Healthy,
     /// `fall` failures in a row.
-    Ill,
+    Unhealthy,
     /// For `busy_timeout`, no probe has passed and nothing has shown that it works.
     Overdue,
 }
@@ -51,7 +51,7 @@ pub(crate) struct Prober {
     /// Failures in a row that load does not explain.
     bad: u8,
     /// The first unclear failure since the last sign of work.
-    doubt_since: Option<Now>,
+    unclear_since: Option<Now>,
     /// An examination is due for this reason.
     examine: Option<Symptom>,
     /// Why it counts as busy, and when that was last found.
@@ -62,11 +62,18 @@ pub(crate) struct Prober {
     slow_start: bool,
 }
 
+/// Whether a service has become ready yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum RunPhase {
+    Starting,
+    Ready,
+}
+
 impl Prober {
     /// The service has been started: the first probe is due at once.
     pub(crate) fn new(config: ProbeConfig, now: Now) -> Prober {
         let next = Next::Due { since: now };
-        let doubt_since = None;
+        let unclear_since = None;
         let examine = None;
         let busy = None;
         Prober {
@@ -75,7 +82,7 @@ impl Prober {
             next,
             good: 0,
             bad: 0,
-            doubt_since,
+            unclear_since,
             examine,
             busy,
             refusing_until: now,
@@ -93,7 +100,7 @@ impl Prober {
     pub(crate) fn postpone(&mut self, now: Now) {
         self.next = Next::At(now.saturating_add(self.config.interval));
         self.bad = 0;
-        self.doubt_since = None;
+        self.unclear_since = None;
         self.examine = None;
     }
 
@@ -124,9 +131,9 @@ impl Prober {
     }
 
     /// Handles the answer to the probe in flight.
-    pub(crate) fn answered(&mut self, now: Now, result: Probed, starting: bool) -> Verdict {
+    pub(crate) fn answered(&mut self, now: Now, result: Probed, run: RunPhase) -> Verdict {
         match self.next {
-            Next::InFlight { since } => self.record_result(now, since, result, starting),
+            Next::InFlight { since } => self.record_result(now, since, result, run),
             Next::At(_) | Next::Due { .. } => Verdict::Open,
         }
     }
@@ -135,7 +142,7 @@ impl Prober {
     /// other finding clears them, and marks the service as busy.
     pub(crate) fn examined(&mut self, now: Now, finding: Finding) -> Verdict {
         if finding.is_failure() {
-            return if self.bad >= self.config.fall { Verdict::Ill } else { Verdict::Open };
+            return if self.bad >= self.config.fall { Verdict::Unhealthy } else { Verdict::Open };
         }
         if self.slow_start && self.good > 0 {
             return Verdict::Open;
@@ -146,15 +153,15 @@ impl Prober {
         self.bad = 0;
         self.busy = Some((finding, now));
         if finding.is_certain() {
-            self.doubt_since = None;
+            self.unclear_since = None;
         }
         // Clients that return after a restart can fill it before its first probe. One finding does
         // not show that: its only client may be the probe, which got its answer late.
-        if had_clients && has_clients(finding) { Verdict::Well } else { Verdict::Open }
+        if had_clients && has_clients(finding) { Verdict::Healthy } else { Verdict::Open }
     }
 
     /// Handles timeouts and starts the next probe.
-    pub(crate) fn timer(&mut self, now: Now, starting: bool) -> Verdict {
+    pub(crate) fn timer(&mut self, now: Now, run: RunPhase) -> Verdict {
         match self.next {
             Next::At(at) if at <= now => {
                 self.next = Next::Due { since: now };
@@ -163,7 +170,7 @@ impl Prober {
             Next::Due { since } | Next::InFlight { since }
                 if since.saturating_add(self.config.timeout) <= now =>
             {
-                self.record_result(now, since, Probed::Unclear(Symptom::Silent), starting)
+                self.record_result(now, since, Probed::Unclear(Symptom::Silent), run)
             }
             Next::At(_) | Next::Due { .. } | Next::InFlight { .. } => Verdict::Open,
         }
@@ -180,9 +187,9 @@ impl Prober {
 
     /// Schedules the next probe, counts the result of the probe that was due at `since`, and
     /// returns the verdict. An unclear failure also requests an examination.
-    fn record_result(&mut self, now: Now, since: Now, result: Probed, starting: bool) -> Verdict {
+    fn record_result(&mut self, now: Now, since: Now, result: Probed, run: RunPhase) -> Verdict {
         let backoff = now.saturating_sub(self.began_at) / limits::START_PROBE_DIVISOR;
-        let interval = if starting {
+        let interval = if run == RunPhase::Starting {
             self.config.interval.min(backoff.max(limits::START_PROBE))
         } else {
             self.config.interval
@@ -192,30 +199,31 @@ impl Prober {
         if result == Probed::Good {
             self.good = self.good.saturating_add(1);
             self.bad = 0;
-            self.doubt_since = None;
-            let is_calm = |at: Now| now >= at.saturating_add(limits::CALM).max(self.refusing_until);
-            self.busy.take_if(|(_, at)| starting || is_calm(*at));
-            return if self.good >= self.config.rise { Verdict::Well } else { Verdict::Open };
+            self.unclear_since = None;
+            let is_calm =
+                |at: Now| now >= at.saturating_add(limits::BUSY_HOLD).max(self.refusing_until);
+            self.busy.take_if(|(_, at)| run == RunPhase::Starting || is_calm(*at));
+            return if self.good >= self.config.rise { Verdict::Healthy } else { Verdict::Open };
         }
         self.good = 0;
         self.bad = self.bad.saturating_add(1);
         match result {
             // Many servers answer so until they are ready.
-            Probed::Unclear(Symptom::Unavailable) if starting => Verdict::Open,
+            Probed::Unclear(Symptom::Unavailable) if run == RunPhase::Starting => Verdict::Open,
             Probed::Unclear(symptom) if !self.config.busy_timeout.is_zero() => {
                 self.examine = Some(symptom);
-                self.slow_start = starting;
+                self.slow_start = run == RunPhase::Starting;
                 if symptom != Symptom::Silent {
-                    self.refusing_until = now.saturating_add(limits::CALM_AFTER_REFUSAL);
+                    self.refusing_until = now.saturating_add(limits::BUSY_HOLD_AFTER_REFUSAL);
                 }
-                let since = *self.doubt_since.get_or_insert(now);
+                let since = *self.unclear_since.get_or_insert(now);
                 if now >= since.saturating_add(self.config.busy_timeout) {
                     Verdict::Overdue
                 } else {
                     Verdict::Open
                 }
             }
-            _ if self.bad >= self.config.fall => Verdict::Ill,
+            _ if self.bad >= self.config.fall => Verdict::Unhealthy,
             _ => Verdict::Open,
         }
     }
@@ -233,7 +241,7 @@ mod tests {
         let mut prober = Prober::new(config, Now::ZERO);
         let mut now = Now::ZERO;
         for _ in 0..100 {
-            prober.record_result(now, now, Probed::Bad, true);
+            prober.record_result(now, now, Probed::Bad, RunPhase::Starting);
             assert!(prober.deadline() <= now + limits::START_PROBE.max(now / 10));
             now = prober.deadline();
         }
@@ -254,10 +262,10 @@ mod tests {
             [(Symptom::Silent, 15), (Symptom::Closed, 60), (Symptom::Unavailable, 60)]
         {
             let mut prober = Prober::new(config, Now::ZERO);
-            prober.record_result(Now::ZERO, Now::ZERO, Probed::Unclear(symptom), false);
+            prober.record_result(Now::ZERO, Now::ZERO, Probed::Unclear(symptom), RunPhase::Ready);
             prober.examined(Now::ZERO, Finding::Full { connections: 1000 });
             let calm = (1..100).find(|n| {
-                prober.record_result(*n * second, *n * second, Probed::Good, false);
+                prober.record_result(*n * second, *n * second, Probed::Good, RunPhase::Ready);
                 prober.busy().is_none()
             });
             assert_eq!(calm, Some(seconds), "{symptom:?}");

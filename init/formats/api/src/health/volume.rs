@@ -25,7 +25,7 @@ pub(super) fn check_volume(
 }
 
 impl Volume {
-    /// How much was written to this copy alone, and since when.
+    /// How much was written to this replica alone, and since when.
     #[must_use]
     pub fn generation(&self) -> String {
         let since = match self.apart_ms {

@@ -9,14 +9,14 @@ use crate::{Applied, DegradedBond, KeyStep, ServiceVersion};
 /// `GET`: the node's [`PeerReport`]. For other nodes.
 pub const ACTIVE: &str = "/v1/active";
 
-/// `GET`: the sealed update that led to the active configuration. For other nodes and
+/// `GET`: the sealed change that led to the active configuration. For other nodes and
 /// `kodo rollback`.
-pub const ACTIVE_UPDATE: &str = "/v1/active/update";
+pub const ACTIVE_CHANGE: &str = "/v1/active/update";
 
-/// `POST`: stages a sealed update.
+/// `POST`: stages a sealed change.
 pub const FILE: &str = "/v1/file";
 
-/// `POST`: compares a sealed update with the running configuration, and does not stage it.
+/// `POST`: compares a sealed change with the running configuration, and does not stage it.
 pub const FILE_DIFF: &str = "/v1/file/diff";
 
 /// `GET /v1/active`: what a node reports about itself to the other nodes.
@@ -44,7 +44,7 @@ pub struct ActiveConfiguration {
     /// Hash of the configuration in the node's image. Nodes whose images have the same cluster file
     /// and the same `files` have the same hash.
     pub image: String,
-    /// Number of updates since the image was built.
+    /// Number of changes since the image was built.
     pub number: u64,
     /// For each service, the digest of the files that `files` names for it.
     pub files: BTreeMap<String, String>,
@@ -72,7 +72,7 @@ pub struct ServiceRoot {
 }
 
 impl ActiveConfiguration {
-    /// Whether a node with this configuration missed an update that the node with `other` has,
+    /// Whether a node with this configuration missed a change that the node with `other` has,
     /// or a deploy.
     #[must_use]
     pub fn misses(&self, other: &ActiveConfiguration) -> bool {

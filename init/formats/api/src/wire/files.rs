@@ -1,13 +1,13 @@
 //! The state of the applied configuration on one node: whether the services' files are installed,
-//! whether a power loss would undo the update, and certificates that expire.
+//! whether a power loss would undo the change, and certificates that expire.
 
 use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-/// `POST`: announces a sealed update, so that the node accepts the content of its files.
+/// `POST`: announces a sealed change, so that the node accepts the content of its files.
 pub const FILES_OFFER: &str = "/v1/files/offer";
-/// `POST`: a sealed message about the files of the announced or the active update. The answer is
+/// `POST`: a sealed message about the files of the announced or the active change. The answer is
 /// one too.
 pub const FILES: &str = "/v1/files";
 
@@ -16,15 +16,15 @@ pub const FILES: &str = "/v1/files";
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(default)]
 pub struct Applied {
-    /// Whether the services have the files of the active update.
+    /// Whether the services have the files of the active change.
     pub install: Install,
     /// Why not, if `install` is `failed`.
     pub install_error: String,
-    /// Whether the active update survives a power loss of all nodes.
+    /// Whether the active change survives a power loss of all nodes.
     pub storage: Storage,
     /// Why not, if `storage` is `failed`.
     pub storage_error: String,
-    /// Bytes of the update's files that were loaded or stored so far. Grows while `install` or
+    /// Bytes of the change's files that were loaded or stored so far. Grows while `install` or
     /// `storage` makes progress.
     pub progress: u64,
     /// Whole days left for each service whose certificate expires soon; negative once it has.
@@ -33,7 +33,7 @@ pub struct Applied {
     pub deploying: bool,
 }
 
-/// Whether the services have the files of the active update.
+/// Whether the services have the files of the active change.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
@@ -50,7 +50,7 @@ pub enum Install {
     Failed,
 }
 
-/// Whether the active update is on the node's state partition.
+/// Whether the active change is on the node's state partition.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]

@@ -31,7 +31,7 @@ pub struct Group {
     /// False while the cluster only watches it, and does not start, stop or move it.
     #[serde(default = "yes")]
     pub managed: bool,
-    /// Number of nodes that run it at once when all is well; `null` if a single node holds it.
+    /// Number of nodes that run it at once when all is healthy; `null` if a single node holds it.
     #[serde(default)]
     pub clones: Option<u8>,
     /// The node that holds it; `null` for a clone.
@@ -88,7 +88,7 @@ pub enum BarCause {
     Address,
     /// The group is guarded, and the node has no watchdog, or one that would fire too late.
     Watchdog,
-    /// Its mirrored data: the copy on the other node may be newer.
+    /// Its mirrored data: the replica on the other node may be newer.
     Copy,
     /// The node needs the witness's vote, and does not hear the witness.
     Witness,

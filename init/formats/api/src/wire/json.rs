@@ -1,14 +1,14 @@
-//! An [`Order`] as the name and the JSON body of a request.
+//! An [`OperatorCommand`] as the name and the JSON body of a request.
 
 use serde::Deserialize as _;
 use serde::de::value::MapAccessDeserializer;
 use serde::de::{DeserializeSeed, Deserializer, IntoDeserializer as _, MapAccess};
 use serde_json::Value;
 
-use crate::Order;
+use crate::OperatorCommand;
 
-impl Order {
-    /// The name of an order, and its body.
+impl OperatorCommand {
+    /// The name of a command, and its body.
     #[must_use]
     pub fn request(&self) -> (String, String) {
         match serde_json::to_value(self) {
@@ -22,14 +22,14 @@ impl Order {
         .unwrap_or_default()
     }
 
-    /// Parses the order with this name and body.
+    /// Parses the command with this name and body.
     ///
     /// # Errors
     /// The mistake in the body, and its position.
-    pub fn read(name: &str, body: &[u8]) -> serde_json::Result<Order> {
+    pub fn read(name: &str, body: &[u8]) -> serde_json::Result<OperatorCommand> {
         let mut body = serde_json::Deserializer::from_slice(body);
         let order = Named(name, Some(&mut body));
-        let order = Order::deserialize(MapAccessDeserializer::new(order))?;
+        let order = OperatorCommand::deserialize(MapAccessDeserializer::new(order))?;
         body.end()?;
         Ok(order)
     }

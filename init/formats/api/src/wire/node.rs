@@ -50,7 +50,7 @@ pub enum NodeHealth {
     Green,
     /// The node is strained.
     Yellow,
-    /// The node is ill.
+    /// The node is unhealthy.
     Red,
     /// A health that only a newer node knows.
     #[serde(other)]
@@ -74,10 +74,10 @@ pub struct Node {
     /// It may run groups in spite of its quarantine, because no other node can.
     #[serde(default)]
     pub quarantine_waived: bool,
-    /// Its health. The cluster file can keep groups away from ill nodes.
+    /// Its health. The cluster file can keep groups away from unhealthy nodes.
     #[serde(default)]
     pub health: NodeHealth,
-    /// Whether its state partition keeps operators' orders, as far as known.
+    /// Whether its state partition keeps operators' commands, as far as known.
     #[serde(default)]
     pub disk: Disk,
     /// Whether any part of a group runs, starts or stops there.
@@ -120,7 +120,7 @@ pub struct Node {
 pub struct NodeFacts {
     /// It is leaving and stops all its groups, or it was refused.
     pub leaving: bool,
-    /// Its standby order came from another view, after a split.
+    /// Its standby command came from another view, after a split.
     pub foreign: bool,
     /// It reaches the clients.
     pub reachable: bool,
@@ -142,9 +142,9 @@ pub enum Disk {
     None,
     /// The partition is not found or read yet, or writes fail.
     Failing,
-    /// The partition works, but does not hold all orders yet.
+    /// The partition works, but does not hold all commands yet.
     Writing,
-    /// The partition holds all orders. They survive a power loss.
+    /// The partition holds all commands. They survive a power loss.
     Kept,
     /// A state that only a newer node knows.
     #[serde(other)]

@@ -37,7 +37,7 @@ pub struct Status {
     /// from `kodo boot-server`.
     #[serde(default)]
     pub image: Option<Slots>,
-    /// The node's network cards and disk controllers; empty from an older node.
+    /// The node's NICs and disk controllers; empty from an older node.
     #[serde(default)]
     pub devices: Vec<Device>,
     /// Role of the node in the cluster.
@@ -51,7 +51,7 @@ pub struct Status {
     pub problems: Vec<Problem>,
     /// Remarks that are worth a look, but do not make the cluster unhealthy.
     pub notes: Vec<String>,
-    /// Hash of the cluster file that is staged on the node and waits for an operator's order.
+    /// Hash of the cluster file that is staged on the node and waits for an operator's command.
     #[serde(default)]
     pub staged: Option<String>,
     /// Members that are not ready yet for the new cluster file.
@@ -59,9 +59,9 @@ pub struct Status {
     pub waits_for: Vec<String>,
     /// The view that is installed on this node.
     pub view: Option<View>,
-    /// Why this node is ill: the reading and its limit. Empty when it is well.
+    /// Why this node is unhealthy: the reading and its limit. Empty when it is healthy.
     #[serde(default)]
-    pub illness: String,
+    pub health_cause: String,
     /// Whether this node reaches the public network, as far as known.
     pub reachable: bool,
     /// Cluster addresses for which a machine outside the cluster answers, as this node sees it.
@@ -167,7 +167,7 @@ pub enum Health {
     Degraded,
 }
 
-/// A network card or a disk controller.
+/// A NIC or a disk controller.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Device {
@@ -186,7 +186,7 @@ pub struct Device {
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum DeviceKind {
-    /// A network card.
+    /// A NIC.
     Network,
     /// A disk controller.
     Disk,

@@ -1,4 +1,4 @@
-//! Volumes: their status and the orders for them.
+//! Volumes: their status and the commands for them.
 
 use std::fmt;
 use std::time::Duration;
@@ -19,9 +19,9 @@ pub struct Volume {
     pub name: String,
     /// The node with the other replica of a mirrored volume.
     pub peer: Option<String>,
-    /// The state of the copy on this node.
+    /// The state of the replica on this node.
     pub copy: CopyState,
-    /// Whether writes stand still until it is certain that the other node cannot take over.
+    /// Whether writes stall until it is certain that the other node cannot take over.
     pub frozen: bool,
     /// Whether its requests wait for a disk, on this node or the other one.
     #[serde(default)]
@@ -34,7 +34,7 @@ pub struct Volume {
     pub record: Option<RecordState>,
     /// Whether it is mounted on this node.
     pub mounted: bool,
-    /// Progress of a resync between the two copies; `null` if there is none.
+    /// Progress of a resync between the two replicas; `null` if there is none.
     pub resync: Option<Resync>,
     /// Where its data is.
     #[serde(default)]
@@ -42,14 +42,14 @@ pub struct Volume {
     /// Bytes of the volume, or of the files in a synced directory.
     #[serde(default)]
     pub size: u64,
-    /// Progress of a comparison of the two copies; `null` if there is none.
+    /// Progress of a comparison of the two replicas; `null` if there is none.
     pub comparison: Option<Resync>,
-    /// Bytes on this node that are known to differ from the other copy.
+    /// Bytes on this node that are known to differ from the other replica.
     #[serde(default)]
     pub differing: u64,
-    /// Time since this copy was last in sync; `null` if it is, or never was since the boot.
+    /// Time since this replica was last in sync; `null` if it is, or never was since the boot.
     pub apart_ms: Option<u64>,
-    /// Whether each copy has writes that the other one lacks.
+    /// Whether each replica has writes that the other one lacks.
     #[serde(default)]
     pub diverged: bool,
     /// Whether a comparison found differences that wait for an operator's `discard`.
@@ -84,18 +84,18 @@ pub enum VolumeKind {
     Unknown,
 }
 
-/// State of a copy of a volume. A shared disk is either unusable or in sync.
+/// State of a replica of a volume. A shared disk is either unusable or in sync.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case")]
 pub enum CopyState {
     /// Missing, failed, outdated, or not complete yet.
     Unusable,
-    /// Complete, but the other copy may be newer.
+    /// Complete, but the other replica may be newer.
     Unsure,
-    /// In sync with the other copy.
+    /// In sync with the other replica.
     InSync,
-    /// The other copy is outdated.
+    /// The other replica is outdated.
     Alone,
     /// A state that only a newer node knows.
     #[serde(other)]
@@ -199,7 +199,7 @@ impl fmt::Display for Direction {
     }
 }
 
-/// An action on a node's copy of a volume.
+/// An action on a node's replica of a volume.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[cfg_attr(feature = "clap", derive(clap::ValueEnum))]
@@ -246,15 +246,15 @@ impl Volume {
         Volume {
             name: volume.name.to_string(),
             peer: volume.peer.as_ref().map(ToString::to_string),
-            copy: match volume.copy.state {
-                io::CopyState::Unusable => CopyState::Unusable,
-                io::CopyState::Unsure => CopyState::Unsure,
-                io::CopyState::Alone if kind == VolumeKind::Mirrored => CopyState::Alone,
-                io::CopyState::Alone if facts.apart_since.is_some() => CopyState::Unsure,
-                io::CopyState::Alone | io::CopyState::Synced => CopyState::InSync,
+            copy: match volume.replica.state {
+                io::ReplicaState::Unusable => CopyState::Unusable,
+                io::ReplicaState::Unsure => CopyState::Unsure,
+                io::ReplicaState::Alone if kind == VolumeKind::Mirrored => CopyState::Alone,
+                io::ReplicaState::Alone if facts.apart_since.is_some() => CopyState::Unsure,
+                io::ReplicaState::Alone | io::ReplicaState::Synced => CopyState::InSync,
             },
-            frozen: volume.copy.asks,
-            stalled: volume.copy.is_stalled,
+            frozen: volume.replica.asks,
+            stalled: volume.replica.is_stalled,
             risk: volume.risk.map(|risk| match risk {
                 surface::ReplicaRisk::AwaitsTakeover => ReplicaRisk::AwaitsTakeover,
                 surface::ReplicaRisk::AwaitsArbiter => ReplicaRisk::AwaitsArbiter,

@@ -1,4 +1,5 @@
-//! `#[derive(Documented)]`: gives the code the doc comments and the types of a table's fields. The JSON Schema and the reference of the cluster file are made from them.
+//! `#[derive(Documented)]`: gives the code the doc comments and the types of a table's fields. The
+//! JSON Schema and the reference of the cluster file are made from them.
 
 use proc_macro::{Delimiter, TokenStream, TokenTree};
 

@@ -1,7 +1,7 @@
 //! The differences between two files of one cluster, and whether running nodes can change over from
 //! one file to the other.
 
-use kodo_engine::{GroupId, reload};
+use kodo_engine::{GroupId, staging};
 use kodo_sealed::bundle::NEW_KEY;
 
 use crate::cluster::Cluster;
@@ -9,8 +9,7 @@ use crate::features::{
     admin, balancer, bgp, filter, general, group, monitoring, node, proxy, quorum, sysctl, timing,
     vip, volume,
 };
-use crate::shared::changes::{Change, List, Takes};
-use crate::shared::changes::{MODULES, PROGRAM};
+use crate::shared::changes::{Change, ChangeCost, List, MODULES, PROGRAM};
 
 impl Cluster {
     /// The differences from an older file of this cluster, in the order of the file, for nodes
@@ -28,7 +27,7 @@ impl Cluster {
     #[must_use]
     pub fn changes_on(&self, image: &Cluster, old: &Cluster) -> Vec<Change> {
         let mut lacking = self.changes(image);
-        lacking.retain(|change| change.takes == Takes::Images);
+        lacking.retain(|change| change.takes == ChangeCost::Images);
         // These keys describe the image, whatever an applied file has for them.
         let old = Cluster { image: image.image.clone(), firmware: image.firmware, ..old.clone() };
         let mut changes = self.changes(&old);
@@ -36,9 +35,10 @@ impl Cluster {
             let is_replaced = lacking.iter().any(|other| other.place == change.place);
             !is_replaced && !is_part_of_an_image(change)
         });
-        for change in changes.iter_mut().filter(|change| change.takes == Takes::Images) {
+        for change in changes.iter_mut().filter(|change| change.takes == ChangeCost::Images) {
             // What exists already and returns to the image's setting starts anew.
-            change.takes = if change.was.is_some() { Takes::Restart } else { Takes::Nothing };
+            change.takes =
+                if change.was.is_some() { ChangeCost::Restart } else { ChangeCost::Nothing };
         }
         changes.extend(lacking);
         changes
@@ -93,14 +93,14 @@ impl Cluster {
         let running = old.node(&first(old)).map_err(|error| error.to_string())?;
         let (next, _) = self.node_after(&first(self), &running)?;
         // The engine's own checks are the last guard: the reason was already given above.
-        let parts = reload::parting(&running.engine, &next.engine);
+        let parts = staging::parting(&running.engine, &next.engine);
         Ok(parts.map_err(|why| why.to_string())?.collect())
     }
 }
 
 /// The changes that need new images.
 fn fixed(changes: &[Change]) -> impl Iterator<Item = &Change> {
-    changes.iter().filter(|change| change.takes == Takes::Images)
+    changes.iter().filter(|change| change.takes == ChangeCost::Images)
 }
 
 /// Whether a change adds kernel modules or a program to the image.

@@ -44,7 +44,7 @@ fn clash(cluster: &Cluster, whole: &Config, rules: &[Rule]) -> Option<(Vec<Rule>
     let all = NodeSet::first(cluster.nodes.len());
     let homeless = |kept: &[Rule]| {
         let counts = |what| kept.iter().any(|rule| rule.what == what);
-        homeless(&without(cluster, whole, counts), all, true)
+        homeless(&without(cluster, whole, counts), all, CloneNeeds::AllPlaces)
     };
     let mut kept = rules.to_vec();
     if homeless(&kept).is_empty() {
@@ -66,9 +66,15 @@ fn clash(cluster: &Cluster, whole: &Config, rules: &[Rule]) -> Option<(Vec<Rule>
     (!kept.is_empty()).then_some((kept, groups))
 }
 
-/// The groups without a place, if these members are healthy and nothing runs yet. With `whole`, a
-/// clone needs all of its places, otherwise just one.
-fn homeless(config: &Config, members: NodeSet, whole: bool) -> Vec<usize> {
+/// When a clone counts as placed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum CloneNeeds {
+    AllPlaces,
+    OnePlace,
+}
+
+/// The groups without a place, if these members are healthy and nothing runs yet.
+fn homeless(config: &Config, members: NodeSet, clones: CloneNeeds) -> Vec<usize> {
     let states: Vec<_> = config
         .groups
         .iter()
@@ -84,7 +90,7 @@ fn homeless(config: &Config, members: NodeSet, whole: bool) -> Vec<usize> {
     let groups = config.groups.iter().zip(&placed).enumerate();
     groups
         .filter(|(_, (group, placed))| {
-            let wanted = group.clones.filter(|_| whole).unwrap_or(1);
+            let wanted = group.clones.filter(|_| clones == CloneNeeds::AllPlaces).unwrap_or(1);
             placed.nodes.len() < usize::from(wanted.max(1))
         })
         .map(|(at, _)| at)
@@ -147,10 +153,10 @@ fn spare(
         let others = all.without(node);
         // A group that prefers a single node was already reported for that.
         let several = |group: &usize| cluster.groups[*group].prefer.len() > 1;
-        let lost = homeless(whole, others, false);
+        let lost = homeless(whole, others, CloneNeeds::OnePlace);
         let lost = lost.into_iter().find(several)?;
         let roomy = without(cluster, whole, |what| !matches!(what, What::Capacity(_)));
-        let room = !homeless(&roomy, others, false).contains(&lost);
+        let room = !homeless(&roomy, others, CloneNeeds::OnePlace).contains(&lost);
         Some((node, lost, room))
     };
     let Some((node, group, room)) = runners(cluster).find_map(fails) else {

@@ -21,7 +21,7 @@ use kodo_node::io::{Line, Port, ServiceId};
 
 use crate::cluster::timing::guard;
 use crate::cluster::{
-    Cluster, EvenSplit, Group, Member, Path, PathKind, Service, SplitBrain, Worth,
+    Cluster, EvenSplit, Group, LocationScore, Member, Path, PathKind, Service, SplitBrain,
 };
 use crate::features::group::role;
 use crate::features::volume;
@@ -32,7 +32,7 @@ use crate::shared::words;
 /// came: it listens for 15 s and learns for 15 s. Switches count whole seconds.
 const BLOCKED_PORT: Duration = Duration::from_secs(32);
 
-/// A name that is no node of the cluster file.
+/// A name that is not a node of the cluster file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UnknownNode {
     /// The unknown name.
@@ -269,8 +269,8 @@ impl Cluster {
         for location in &group.locations {
             let score = &mut scores[location.node];
             *score = match location.worth {
-                Worth::Never => None,
-                Worth::Score(more) => score.map(|rank| rank + more),
+                LocationScore::Never => None,
+                LocationScore::Score(more) => score.map(|rank| rank + more),
             };
         }
         scores

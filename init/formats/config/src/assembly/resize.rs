@@ -18,7 +18,7 @@ const RULES: [(&str, Rule); 4] = [
 /// reports an error if the cluster cannot be resized.
 pub(crate) fn read(sink: &mut Sink<'_>, word: &Spanned<String>, cluster: &Cluster) -> Option<Rule> {
     let rule = RULES.iter().find(|(name, _)| *name == word.get_ref()).map(|(_, rule)| *rule);
-    if let Some(why) = obstacle(cluster).or(rule.is_none().then_some("this is no policy")) {
+    if let Some(why) = obstacle(cluster).or(rule.is_none().then_some("this is not a policy")) {
         sink.error(word, why)
             .help("remove the line: `kodo resize` writes it into a file of its own");
     }

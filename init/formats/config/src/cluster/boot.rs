@@ -41,7 +41,7 @@ impl fmt::Display for BootRange {
     }
 }
 
-/// Which firmware for network cards an image contains. Much of it is not free software.
+/// Which firmware for NICs an image contains. Much of it is not free software.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Firmware {
     /// The firmware in the package sources of the host that builds the image.

@@ -37,7 +37,7 @@ pub struct Group {
     pub migration_threshold: u8,
     /// The time without a new failure after which the count is forgotten.
     pub failure_timeout: Duration,
-    /// Which ill nodes the group avoids.
+    /// Which unhealthy nodes the group avoids.
     pub health: HealthRule,
     /// Whether a failed start bans the node at once. Otherwise it counts as one more failure.
     pub start_failure_is_fatal: bool,
@@ -91,12 +91,12 @@ pub struct Location {
     /// The position of the node.
     pub node: usize,
     /// The score.
-    pub worth: Worth,
+    pub worth: LocationScore,
 }
 
 /// The score of a node for a group, beside its rank in [`Group::prefer`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
-pub enum Worth {
+pub enum LocationScore {
     /// The group never runs there.
     Never,
     /// The node is better by so much, or worse.
@@ -130,7 +130,7 @@ impl Group {
     /// Whether the group may run on the node at this position.
     #[must_use]
     pub fn may_run(&self, node: usize) -> bool {
-        let never = Location { node, worth: Worth::Never };
+        let never = Location { node, worth: LocationScore::Never };
         self.prefer.contains(&node) && !self.locations.contains(&never)
     }
 }

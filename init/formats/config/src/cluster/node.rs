@@ -22,7 +22,7 @@ pub struct Node {
     /// How much the node carries, in the units of [`Group::weight`](super::Group::weight);
     /// `u16::MAX` is no limit.
     pub capacity: u16,
-    /// The name of the partition that keeps operators' orders through a loss of power.
+    /// The name of the partition that keeps operators' commands through a loss of power.
     pub state_partition: Option<String>,
     /// The name of the partition on a shared disk that carries heartbeats.
     #[serde(skip)]

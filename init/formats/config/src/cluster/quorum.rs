@@ -29,7 +29,7 @@ pub enum EvenSplit {
     First,
 }
 
-/// A program on another host. It speaks for at most one half of the cluster at a time.
+/// A program on another host. It votes for at most one half of the cluster at a time.
 #[derive(Clone, Debug, Serialize)]
 pub struct Witness {
     /// The address of its host.

@@ -19,7 +19,7 @@ pub enum FileKind {
     Password,
     /// Another secret, such as a private key. Images have it sealed with the cluster key.
     Sealed,
-    /// A recipe. It is no secret, but is read in the same way.
+    /// A recipe. It is not a secret, but is read in the same way.
     Recipe,
 }
 

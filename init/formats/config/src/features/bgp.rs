@@ -130,7 +130,7 @@ fn peer(
                 "add a `gateway` or `routes` to a `lan` port with an address",
             ),
             _ => (
-                format!("this peer is no neighbour of {}", node.name),
+                format!("this peer is not a neighbour of {}", node.name),
                 "write the router's address in the network of one of its `lan` ports, or the number of hops in `multihop`",
             ),
         };

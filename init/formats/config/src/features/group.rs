@@ -132,7 +132,7 @@ pub(crate) struct Groups {
     pub(crate) has_all_members: bool,
     /// The place of `guarded` in the first guarded group.
     pub(crate) guarded: Option<Range<usize>>,
-    /// The members of the first group that has no VIP, is not guarded, is no clone and promotes
+    /// The members of the first group that has no VIP, is not guarded, is not a clone and promotes
     /// nothing.
     pub(crate) bare: Option<Range<usize>>,
     /// The place of `promotes` in the first group that has it and is not guarded.

@@ -1,7 +1,8 @@
 //! `[[proxy]]`: an HTTP, HTTPS or TCP listener of a generated HAProxy.
 //!
 //! The proxies of a group become one service ([`service`]), whose files are generated
-//! (`kodo_generators::haproxy`). So they are delivered, tested, stored and reloaded like any service's files.
+//! (`kodo_generators::haproxy`). So they are delivered, tested, stored and reloaded like any
+//! service's files.
 
 pub(crate) mod acme;
 pub(crate) mod changes;
@@ -297,8 +298,8 @@ fn proxy(sink: &mut Sink<'_>, (own, routes): Tables, cluster: &Cluster) -> Optio
     remove_headers.extend(
         FORGEABLE.iter().filter(|_| raw.service.is_some() && !tcp).map(ToString::to_string),
     );
-    let set_headers = headers(sink, raw.set_headers, false);
-    let set_response_headers = headers(sink, raw.set_response_headers, false);
+    let set_headers = headers(sink, raw.set_headers, Syntax::Literal);
+    let set_response_headers = headers(sink, raw.set_response_headers, Syntax::Literal);
     let allowed = 1..=kodo_settings::haproxy::MAX_CONNECTIONS;
     if let Some(most) =
         raw.max_connections.as_ref().filter(|connection| !allowed.contains(connection.get_ref()))
@@ -369,10 +370,17 @@ fn token(sink: &mut Sink<'_>, name: &str, place: &Spanned<String>) -> String {
     name.to_owned()
 }
 
+/// How a text for HTTP is read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Syntax {
+    Regex,
+    Literal,
+}
+
 /// A text for HTTP. Only a regular expression may contain control characters.
-fn text(sink: &mut Sink<'_>, text: &Spanned<String>, is_regex: bool) -> String {
+fn text(sink: &mut Sink<'_>, text: &Spanned<String>, syntax: Syntax) -> String {
     let value = text.get_ref();
-    let is_odd = |c: char| c == '\0' || (c.is_control() && !is_regex);
+    let is_odd = |c: char| c == '\0' || (c.is_control() && syntax == Syntax::Literal);
     if !(1..=TEXT).contains(&value.len()) || value.contains(is_odd) {
         sink.error(text, "this text cannot be used in HTTP")
             .because("a line break or another control character would end the header")
@@ -381,7 +389,7 @@ fn text(sink: &mut Sink<'_>, text: &Spanned<String>, is_regex: bool) -> String {
     value.clone()
 }
 
-fn headers(sink: &mut Sink<'_>, table: Option<Headers>, is_regex: bool) -> Vec<(String, String)> {
+fn headers(sink: &mut Sink<'_>, table: Option<Headers>, syntax: Syntax) -> Vec<(String, String)> {
     let table = table.unwrap_or_default();
     too_many(
         sink,
@@ -390,7 +398,7 @@ fn headers(sink: &mut Sink<'_>, table: Option<Headers>, is_regex: bool) -> Vec<(
         LIST,
     );
     let pair = |(name, value): (&Spanned<String>, _)| {
-        (token(sink, name.get_ref(), name), text(sink, value, is_regex))
+        (token(sink, name.get_ref(), name), text(sink, value, syntax))
     };
     table.iter().map(pair).collect()
 }

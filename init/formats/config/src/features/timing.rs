@@ -7,9 +7,9 @@ use core::ops::Range;
 use core::time::Duration;
 
 use kodo_config_derive::Documented;
-use kodo_engine::limits::BEATS_PER_DEADTIME;
+use kodo_engine::limits::HEARTBEATS_PER_DEADTIME;
 use kodo_engine::timing::{
-    ANSWER, RHO_PERCENT, largest_lease, spare_beats, survived_stall, wait_bound,
+    ANSWER, RHO_PERCENT, largest_lease, survived_stall, tolerated_heartbeat_losses, wait_bound,
 };
 use kodo_settings::time::Show;
 use serde::Deserialize;
@@ -254,18 +254,18 @@ fn relations(sink: &mut Sink<'_>, timing: &Timing, at: At<'_>) {
         return;
     }
     let beats = deadtime.as_nanos() / keepalive.as_nanos();
-    if beats > BEATS_PER_DEADTIME as u128 {
+    if beats > HEARTBEATS_PER_DEADTIME as u128 {
         sink.error(
             at("keepalive"),
             format!("{deadtime_text} spans {beats} heartbeats at {keepalive_text}"),
         )
         .because(format!(
-            "a node remembers the send times of only its last {BEATS_PER_DEADTIME} heartbeats, \
+            "a node remembers the send times of only its last {HEARTBEATS_PER_DEADTIME} heartbeats, \
              to match their acknowledgements"
         ))
         .help(format!(
             "write a keepalive of {} or more",
-            Show(ceil_ms(deadtime / u32::try_from(BEATS_PER_DEADTIME).unwrap_or(u32::MAX)))
+            Show(ceil_ms(deadtime / u32::try_from(HEARTBEATS_PER_DEADTIME).unwrap_or(u32::MAX)))
         ));
     }
     if warntime <= keepalive || warntime >= deadtime {
@@ -342,7 +342,7 @@ fn lease(sink: &mut Sink<'_>, timing: &Timing, at: At<'_>, deadtime_text: &str) 
             )
             .because(ECHO)
             .help("omit it to get the longest lease that fits into deadtime");
-        } else if spare_beats(lease, keepalive) == 0 {
+        } else if tolerated_heartbeat_losses(lease, keepalive) == 0 {
             short_lease(sink, at("lease"), lease, keepalive);
         }
     } else if largest <= minimum {
@@ -360,7 +360,7 @@ fn lease(sink: &mut Sink<'_>, timing: &Timing, at: At<'_>, deadtime_text: &str) 
             "write a deadtime of {} or more, or a shorter keepalive",
             Show(ceil_ms(wait_bound(keepalive * 2 + ANSWER, release)))
         ));
-    } else if spare_beats(largest, keepalive) == 0 {
+    } else if tolerated_heartbeat_losses(largest, keepalive) == 0 {
         short_lease(sink, at("deadtime"), floor_ms(largest), keepalive);
     }
 }

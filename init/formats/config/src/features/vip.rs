@@ -20,7 +20,7 @@ use crate::cluster::{Announcement, Cluster, Community, Group, Member, Vip};
 use crate::diagnostic::Sink;
 use crate::features::node::Nodes;
 use crate::features::node::network::nic::usable;
-use crate::shared::changes::{Named, Row, Takes, each};
+use crate::shared::changes::{ChangeCost, Named, Row, each};
 use crate::shared::check::{plain, take, take_all};
 use crate::shared::entry::Entry;
 use crate::shared::fixed::word;
@@ -257,13 +257,13 @@ impl Named for InFile<'_> {
         let Vip { name, addresses: _, lan, routed, announcement } = self.vip;
         let mut others = self.file.vips.iter().filter(|other| other.name != *name);
         let moves = old.is_some_and(|old| others.any(|other| other.overlaps(old.vip)));
-        let takes = if moves { Takes::Restart } else { Takes::Nothing };
+        let takes = if moves { ChangeCost::Restart } else { ChangeCost::Nothing };
         vec![
             ("address", takes, self.summary()),
-            ("lan", Takes::Restart, (lan + 1).to_string()),
-            ("routed", Takes::Restart, routed.to_string()),
-            ("communities", Takes::Nothing, each(&announcement.communities)),
-            ("peers", Takes::Nothing, each(&announcement.peers)),
+            ("lan", ChangeCost::Restart, (lan + 1).to_string()),
+            ("routed", ChangeCost::Restart, routed.to_string()),
+            ("communities", ChangeCost::Nothing, each(&announcement.communities)),
+            ("peers", ChangeCost::Nothing, each(&announcement.peers)),
         ]
     }
 }

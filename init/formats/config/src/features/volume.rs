@@ -1,7 +1,7 @@
 //! `[[volume]]`: a file system for the services of its group, on a partition that two nodes mirror,
 //! or on a shared disk. A `[[sync]]` is a volume in memory.
 //!
-//! `group` checks that group and its nodes; `replication` tells how the copies reach each other.
+//! `group` checks that group and its nodes; `replication` tells how the replicas reach each other.
 
 pub(crate) mod database;
 pub(crate) mod group;
@@ -27,7 +27,7 @@ use crate::cluster::{Cluster, Member, Store, Volume};
 use crate::diagnostic::Sink;
 use crate::features::node::Nodes;
 use crate::features::node::partition::PartitionName;
-use crate::shared::changes::{Named, Row, Takes, each, or_none};
+use crate::shared::changes::{ChangeCost, Named, Row, each, or_none};
 use crate::shared::check::{take, take_all};
 use crate::shared::entry::Entry;
 use crate::shared::fixed::{id, word};
@@ -39,7 +39,7 @@ use crate::shared::value::{Choice, Name, Parse, ParseError, Text};
 
 pub(crate) use kodo_settings::volume::{BootDisk, FileSystem, Partition};
 
-/// The default number of days between two comparisons of the copies.
+/// The default number of days between two comparisons of the replicas.
 const COMPARE: u32 = 30;
 /// The most days between two comparisons. Nothing else finds bad sectors that nobody
 /// reads.
@@ -409,8 +409,8 @@ impl Named for InFile<'_> {
     }
 
     /// A node has the volumes with which it was started.
-    fn added(&self) -> Takes {
-        Takes::Images
+    fn added(&self) -> ChangeCost {
+        ChangeCost::Images
     }
 
     fn rows(&self, _: Option<&Self>) -> Vec<Row> {
@@ -435,8 +435,8 @@ impl Named for InFile<'_> {
             BootDisk::All => "all".to_owned(),
             BootDisk::Bytes(bytes) => size::show(bytes),
         });
-        // A node sets its copies up when it starts, and images have the directories for them.
-        let images = Takes::Images;
+        // A node sets its replicas up when it starts, and images have the directories for them.
+        let images = ChangeCost::Images;
         let nodes = self.file.copies(self.position).map(|node| &self.file.nodes[node].name);
         let port = replication::port(self.position);
         vec![

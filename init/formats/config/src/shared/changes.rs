@@ -21,7 +21,7 @@ pub struct Change {
     /// The value in the new file; `None` if it was removed.
     pub becomes: Option<String>,
     /// The cost of the change.
-    pub takes: Takes,
+    pub takes: ChangeCost,
 }
 
 /// A table or a key of a cluster file.
@@ -66,7 +66,7 @@ impl fmt::Display for Place {
 
 /// The cost of a change on a running cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum Takes {
+pub enum ChangeCost {
     /// None: all services keep running.
     Nothing,
     /// The service restarts, and so do the later services of its group.
@@ -97,16 +97,16 @@ impl fmt::Display for Change {
             (None, None) => f.write_str("changed"),
         }?;
         f.write_str(match self.takes {
-            Takes::Nothing => "",
-            Takes::Deploy => " (the service restarts)",
-            Takes::Restart => " (its group restarts)",
-            Takes::Images => " (needs new images)",
+            ChangeCost::Nothing => "",
+            ChangeCost::Deploy => " (the service restarts)",
+            ChangeCost::Restart => " (its group restarts)",
+            ChangeCost::Images => " (needs new images)",
         })
     }
 }
 
 /// A setting: its key, the cost of a change, and its value.
-pub(crate) type Row = (&'static str, Takes, String);
+pub(crate) type Row = (&'static str, ChangeCost, String);
 
 /// A table that a file can have several times, each with a name.
 pub(crate) trait Named {
@@ -114,8 +114,8 @@ pub(crate) trait Named {
     /// The text for a table that was added or removed.
     fn summary(&self) -> String;
     /// The cost of adding such a table.
-    fn added(&self) -> Takes {
-        Takes::Nothing
+    fn added(&self) -> ChangeCost {
+        ChangeCost::Nothing
     }
     /// All settings except the name. `old` is the same table in the running file: the cost of a
     /// change can depend on both.
@@ -133,7 +133,7 @@ impl List {
         place: impl Into<Place>,
         was: Option<String>,
         becomes: Option<String>,
-        takes: Takes,
+        takes: ChangeCost,
     ) {
         if was != becomes {
             self.0.push(Change { place: place.into(), was, becomes, takes });
@@ -157,7 +157,7 @@ impl List {
         for one in old {
             match find(new, one) {
                 Some(at) => self.rows(place(one), [one.rows(None), new[at].rows(Some(one))]),
-                None => self.push(place(one), Some(one.summary()), None, Takes::Nothing),
+                None => self.push(place(one), Some(one.summary()), None, ChangeCost::Nothing),
             }
         }
         for one in new.iter().filter(|one| find(old, one).is_none()) {

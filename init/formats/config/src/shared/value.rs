@@ -18,7 +18,7 @@ use serde::de::{Deserialize, Deserializer, Error, Unexpected};
 use toml::Spanned;
 
 use super::time;
-use crate::cluster::Worth;
+use crate::cluster::LocationScore;
 use crate::diagnostic::Located;
 
 impl<T> Located for Text<T> {
@@ -300,7 +300,7 @@ impl Parse for Clones {
     }
 }
 
-impl Parse for Worth {
+impl Parse for LocationScore {
     const WHAT: &'static str = "a number, or \"never\" in quotes";
     fn parse(text: &str) -> Result<Self, ParseError> {
         match text {

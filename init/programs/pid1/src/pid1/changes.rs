@@ -9,8 +9,8 @@ use std::os::fd::OwnedFd;
 
 use kodo_processes::admin::ActiveConfiguration;
 
+pub(super) use self::cluster_file::ChangeOrigin;
 use self::cluster_file::ClusterFile;
-pub(super) use self::cluster_file::UpdateOrigin;
 use self::files::Files;
 use self::trial::Trial;
 use self::versions::Versions;

@@ -179,7 +179,7 @@ impl Pid1 {
     pub(super) fn after_end(&mut self, process: Process, channel: Option<Channel>, why: &str) {
         match process {
             Process::Disk => self.handle_partition_loss(),
-            Process::Files => self.tell_trial(kodo_node::trial::News::Cancel),
+            Process::Files => self.notify_trial(kodo_node::trial::TrialInput::Cancel),
             // The next proxy helper raises the fault again if it persists.
             Process::Proxy => _ = self.faults.remove(|fault| fault.reason == Reason::Proxy),
             Process::Bgp => self.give(Input::Speaker(Speaker::Ended)),
@@ -193,7 +193,7 @@ impl Pid1 {
             }
             // It cannot show this itself.
             Process::Console if self.processes.state(process).backoff == BACKOFF_MIN => {
-                crate::last_words::say(format_args!("console process: {why}"));
+                crate::last_words::write_line(format_args!("console process: {why}"));
             }
             _ => {}
         }

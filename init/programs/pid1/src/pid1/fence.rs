@@ -1,4 +1,4 @@
-//! PID 1's side of the fence child: passes on the node's requests to switch another one off, and
+//! PID 1's side of the fence process: passes on the node's requests to switch another one off, and
 //! reports controllers that fail long before they are needed.
 
 use kodo_api::Reason;

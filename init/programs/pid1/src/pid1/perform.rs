@@ -19,7 +19,7 @@ use super::Pid1;
 use crate::last_words;
 
 /// Time for the last lines to appear on a slow console before the machine stops.
-const FAREWELL: Duration = Duration::from_millis(300);
+const CONSOLE_FLUSH: Duration = Duration::from_millis(300);
 
 impl Pid1 {
     /// Carries out all outputs of the node.
@@ -41,7 +41,7 @@ impl Pid1 {
                     self.node.handle(kodo_sys::clock::boottime(), Input::Done(token, Err(error)));
                 }
             }
-            // If the probe child does not accept a request, there is no answer, which counts as a
+            // If the probe process does not accept a request, there is no answer, which counts as a
             // failed probe.
             Output::Probe(token, service) if self.svc_asks(service) => {
                 // The same is true of the svc helper.
@@ -138,10 +138,8 @@ impl Pid1 {
                 let order = ToNet::Drain(token, self.addresses(vip).collect(), ports.collect());
                 self.processes.send(Process::Net, &order)
             }
-            // The helper knows where the addresses are.
             Action::Unbind(vip) => {
-                self.update_gateway_role(vip, false);
-                self.processes.send(Process::Net, &ToNet::Bind(token, vip, 0, Vec::new()))
+                return self.unbind(token, vip);
             }
             action @ (Action::Mount(..) | Action::Unmount(_)) => {
                 if !self.storage.has_volumes() {
@@ -162,7 +160,7 @@ impl Pid1 {
                 self.judge_image(&status);
                 self.watch_partners(&status);
                 self.send_situations(&status);
-                self.spare_waiting_tasks(&status);
+                self.suspend_hung_task_panic(&status);
                 self.watch_balancers(&status);
                 self.watch_proxies(&status);
                 self.publish_marks(&status.marks);
@@ -191,7 +189,7 @@ impl Pid1 {
     /// Stops the machine. Everything of the cluster is down in order, so nothing here is urgent.
     fn halt(&mut self, halt: Halt) {
         self.record_shutdown();
-        kodo_sys::clock::sleep(FAREWELL);
+        kodo_sys::clock::sleep(CONSOLE_FLUSH);
         let result = match halt {
             Halt::PowerOff => {
                 self.disarm_watchdog();

@@ -150,7 +150,7 @@ impl Processes {
         self.send_with(process, message, attached).is_ok()
     }
 
-    /// Sends a line of the log to the console child, after the number of lost lines if there are
+    /// Sends a line of the log to the console process, after the number of lost lines if there are
     /// any.
     pub(super) fn log(&mut self, line: LogLine) {
         if self.lost_lines > 0 {

@@ -127,7 +127,7 @@ impl Bench {
         self.turn();
     }
 
-    /// The lines that the console child got since its start.
+    /// The lines that the console process got since its start.
     fn lines(&mut self) -> Vec<String> {
         lines(&self.child(Process::Console))
     }
@@ -179,7 +179,7 @@ impl Bench {
         self.children[child as usize].take().unwrap()
     }
 
-    /// The admin child's channel, after its first messages.
+    /// The admin process's channel, after its first messages.
     fn admin(&mut self) -> Channel {
         let admin = self.child(Process::Admin);
         set_up(&admin);
@@ -227,7 +227,7 @@ fn set_up(admin: &Channel) {
     assert!(matches!(next(admin), Some((relay::FromNode::Setup, Some(_)))));
 }
 
-/// The lines that the console child got.
+/// The lines that the console process got.
 fn lines(console: &Channel) -> Vec<String> {
     let mut lines = Vec::new();
     while let Some((message, _)) = next::<ToConsole>(console) {
@@ -320,14 +320,14 @@ fn a_bond_reports_each_member_that_it_loses_and_gets_back() {
     }
     bench.turn();
     let lines = bench.lines();
-    let told: Vec<_> =
+    let published: Vec<_> =
         lines.iter().filter_map(|line| line.strip_prefix("bond of lan: member ")).collect();
     let expected = [
         "52:54:00:00:01:09 lost its link",
         "52:54:00:00:01:09 is back",
         "52:54:00:00:01:01 is not in the LACP aggregation",
     ];
-    assert_eq!(told, expected);
+    assert_eq!(published, expected);
 }
 
 #[test]
@@ -414,17 +414,17 @@ fn a_helper_that_hangs_while_nothing_is_asked_of_it_is_told_once() {
     assert!([&bench.net, &bench.svc, &bench.dev].into_iter().all(is_pinged));
     bench.net.send(PING, None).and_then(|()| bench.dev.send(PING, None)).unwrap();
     bench.turn();
-    let told = |bench: &mut Bench, after: Duration| {
+    let published = |bench: &mut Bench, after: Duration| {
         bench.pid1.supervise(ask + after);
         let mut lines = lines(&console);
         lines.retain(|line| line.contains("helper"));
         lines
     };
-    assert!(told(&mut bench, HELPER / 2).is_empty());
-    let hangs = told(&mut bench, HELPER);
+    assert!(published(&mut bench, HELPER / 2).is_empty());
+    let hangs = published(&mut bench, HELPER);
     assert_eq!(hangs.len(), 1, "{hangs:?}");
     assert!(hangs[0].starts_with("the svc helper hangs: this node cannot start or stop services"));
-    assert!(told(&mut bench, HELPER * 2).is_empty());
+    assert!(published(&mut bench, HELPER * 2).is_empty());
     bench.svc.send(PING, None).unwrap();
     bench.turn();
     bench.pid1.watch_missing(ask);
@@ -445,7 +445,7 @@ fn an_ill_node_says_why_for_as_long_as_it_is_ill() {
                 said.push_str(&line.text);
             }
         }
-        node.status().illness.as_str().to_owned()
+        node.status().health_cause.as_str().to_owned()
     };
     let ill = [0, 5, 10].map(|second| read(second, Health::Red, "hot"));
     assert_eq!(ill, ["", "", "hot"]);
@@ -540,8 +540,9 @@ fn a_child_that_owes_an_answer_and_says_nothing_is_killed() {
 /// The file, with a controller for the other node.
 fn with_fence() -> String {
     format!(
-        "{CLUSTER}[[node.fence]]\nkind = \"ipmi\"\naddress = \"192.168.0.119\"\n\
-         user = \"kodo\"\npassword = \"geheim\"\n"
+        "{}[[node.fence]]\nkind = \"ipmi\"\naddress = \"192.168.0.119\"\n\
+         user = \"kodo\"\npassword = \"geheim\"\n",
+        *CLUSTER
     )
 }
 

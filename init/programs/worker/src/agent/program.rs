@@ -84,7 +84,8 @@ impl Agent {
         clones: Option<u16>,
         state: &Path,
     ) -> std::result::Result<Agent, String> {
-        let (provider, kind) = name.split_once(':').ok_or_else(|| format!("{name} is no agent"))?;
+        let (provider, kind) =
+            name.split_once(':').ok_or_else(|| format!("{name} is not an agent"))?;
         let known = Provider::named(provider);
         let own: BTreeMap<String, String> = own.into_iter().collect();
         let of = |name: &str| own.get(name).map_or("", String::as_str);

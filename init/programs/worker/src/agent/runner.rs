@@ -310,7 +310,7 @@ impl Runner {
             (None, Ended::Signal(_)) => AgentCode::GENERIC,
         };
         let well = match action {
-            Action::Monitor => self.is_well(code),
+            Action::Monitor => self.is_healthy(code),
             _ => code == AgentCode::SUCCESS,
         };
         if !well {
@@ -343,7 +343,7 @@ impl Runner {
     }
 
     /// Whether a monitor's exit code fits the instance's role.
-    fn is_well(&self, code: AgentCode) -> bool {
+    fn is_healthy(&self, code: AgentCode) -> bool {
         let plain = [AgentCode::SUCCESS, AgentCode::DEGRADED].contains(&code);
         let promoted = [AgentCode::PROMOTED, AgentCode::DEGRADED_PROMOTED].contains(&code);
         match self.standing {
@@ -361,7 +361,7 @@ impl Runner {
         exit: Exit,
     ) -> Result<()> {
         match (action, token) {
-            (Action::Monitor, _) if self.is_well(code) => {
+            (Action::Monitor, _) if self.is_healthy(code) => {
                 let score = self.agent.clones.map_or(0, |_| score::read(&self.agent.score));
                 self.probed(token, Ok(score))
             }

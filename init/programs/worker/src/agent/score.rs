@@ -18,7 +18,7 @@ const NEVER: i16 = -1;
 
 /// A request on the command line.
 #[derive(Clone, Debug, PartialEq, Eq)]
-enum Wish {
+enum ScoreRequest {
     Set(i16),
     Delete,
     /// Print the score, or only its number if `quiet`.
@@ -29,19 +29,19 @@ enum Wish {
 
 /// Runs as `crm_attribute` or `crm_master` with these arguments.
 pub(crate) fn run(program: &str, arguments: &[String]) -> Outcome {
-    let wish = wish(program.ends_with("crm_master"), arguments)?;
+    let score_request = score_request(program.ends_with("crm_master"), arguments)?;
     let file = std::env::var_os(VARIABLE).map(PathBuf::from);
     let file = file.ok_or("only an OCF agent that this node runs can call this")?;
     let refuse = |error: std::io::Error| format!("{}: {error}", file.display());
-    match wish {
-        Wish::Set(score) => std::fs::write(&file, score.to_string()).map_err(refuse)?,
-        Wish::Delete => match std::fs::remove_file(&file) {
+    match score_request {
+        ScoreRequest::Set(score) => std::fs::write(&file, score.to_string()).map_err(refuse)?,
+        ScoreRequest::Delete => match std::fs::remove_file(&file) {
             Err(error) if error.kind() != std::io::ErrorKind::NotFound => {
                 return Err(refuse(error).into());
             }
             _ => {}
         },
-        Wish::Query { quiet } => {
+        ScoreRequest::Query { quiet } => {
             let score = kept(&file).ok_or("no promotion score is set")?;
             if quiet {
                 println!("{score}");
@@ -62,10 +62,10 @@ fn kept(file: &Path) -> Option<i16> {
 }
 
 /// Parses a command line of Pacemaker's tools (`crm_attribute(8)`).
-fn wish(promotion: bool, arguments: &[String]) -> Result<Wish, String> {
+fn score_request(promotion: bool, arguments: &[String]) -> Result<ScoreRequest, String> {
     let mut promotion = promotion;
     let mut quiet = false;
-    let mut wish = None;
+    let mut score_request = None;
     let mut arguments = arguments
         .iter()
         .flat_map(|argument| match argument.split_once('=') {
@@ -81,9 +81,9 @@ fn wish(promotion: bool, arguments: &[String]) -> Result<Wish, String> {
                 // The name of the resource may follow. There is only one here.
                 let _ = arguments.next_if(|next| !next.starts_with('-'));
             }
-            "-v" | "--update" => wish = Some(Wish::Set(number(value()?)?)),
-            "-D" | "--delete" => wish = Some(Wish::Delete),
-            "-G" | "--query" => wish = Some(Wish::Query { quiet: false }),
+            "-v" | "--update" => score_request = Some(ScoreRequest::Set(number(value()?)?)),
+            "-D" | "--delete" => score_request = Some(ScoreRequest::Delete),
+            "-G" | "--query" => score_request = Some(ScoreRequest::Query { quiet: false }),
             "-Q" | "-q" | "--quiet" => quiet = true,
             // These options have no effect: a score lives as long as the instance, and has no
             // default.
@@ -101,12 +101,12 @@ fn wish(promotion: bool, arguments: &[String]) -> Result<Wish, String> {
             }
         }
     }
-    match wish {
+    match score_request {
         _ if !promotion => {
             Err("only promotion scores are kept here: --promotion is missing".into())
         }
-        Some(Wish::Query { .. }) => Ok(Wish::Query { quiet }),
-        Some(wish) => Ok(wish),
+        Some(ScoreRequest::Query { .. }) => Ok(ScoreRequest::Query { quiet }),
+        Some(score_request) => Ok(score_request),
         None => Err("say --update, --delete or --query".into()),
     }
 }
@@ -117,7 +117,7 @@ fn number(text: &str) -> Result<i16, String> {
         "INFINITY" | "+INFINITY" => Ok(i16::MAX),
         "-INFINITY" => Ok(i16::MIN),
         _ => {
-            let score: i64 = text.parse().map_err(|_| format!("{text} is no score"))?;
+            let score: i64 = text.parse().map_err(|_| format!("{text} is not a score"))?;
             let score = score.clamp(i16::MIN.into(), i16::MAX.into());
             Ok(i16::try_from(score).unwrap_or(0))
         }
@@ -128,24 +128,24 @@ fn number(text: &str) -> Result<i16, String> {
 mod tests {
     use super::*;
 
-    fn of(line: &str) -> Result<Wish, String> {
+    fn of(line: &str) -> Result<ScoreRequest, String> {
         let mut words = line.split(' ').map(str::to_owned);
         let program = words.next().unwrap();
-        wish(program.ends_with("crm_master"), &words.collect::<Vec<_>>())
+        score_request(program.ends_with("crm_master"), &words.collect::<Vec<_>>())
     }
 
     #[test]
     fn both_tools_are_understood() {
-        for (line, wish) in [
-            ("crm_attribute --promotion -v 5", Wish::Set(5)),
-            ("/usr/sbin/crm_master -l reboot -v 10", Wish::Set(10)),
-            ("crm_attribute -p db --update=-INFINITY", Wish::Set(i16::MIN)),
-            ("crm_attribute --promotion=db -v 1000000", Wish::Set(i16::MAX)),
-            ("crm_attribute --promotion -D", Wish::Delete),
-            ("crm_master -l reboot -D", Wish::Delete),
-            ("crm_master -G -q", Wish::Query { quiet: true }),
+        for (line, score_request) in [
+            ("crm_attribute --promotion -v 5", ScoreRequest::Set(5)),
+            ("/usr/sbin/crm_master -l reboot -v 10", ScoreRequest::Set(10)),
+            ("crm_attribute -p db --update=-INFINITY", ScoreRequest::Set(i16::MIN)),
+            ("crm_attribute --promotion=db -v 1000000", ScoreRequest::Set(i16::MAX)),
+            ("crm_attribute --promotion -D", ScoreRequest::Delete),
+            ("crm_master -l reboot -D", ScoreRequest::Delete),
+            ("crm_master -G -q", ScoreRequest::Query { quiet: true }),
         ] {
-            assert_eq!(of(line), Ok(wish), "{line}");
+            assert_eq!(of(line), Ok(score_request), "{line}");
         }
         for line in [
             "crm_attribute -n foo -v 5",

@@ -22,9 +22,9 @@ const LOCKED: i32 = 11;
 const WRONG_PASSWORD: i32 = 12;
 /// restic is stopped when it has reported errors, and no progress, for this long. By itself it
 /// would go on for 15 minutes, with at most a minute between two attempts.
-const PATIENCE: Duration = Duration::from_secs(90);
+const TIMEOUT: Duration = Duration::from_secs(90);
 /// restic takes another host's lock for stale after 30 minutes.
-const LOCK_PATIENCE: Duration = Duration::from_secs(35 * 60);
+const LOCK_TIMEOUT: Duration = Duration::from_secs(35 * 60);
 const LOCK_PAUSE: Duration = Duration::from_secs(15);
 /// The interval at which the lease is checked.
 const CHECK: Duration = Duration::from_secs(1);
@@ -51,7 +51,7 @@ pub(super) struct Call {
     pub(super) memory: Option<&'static str>,
     /// Its errors are printed only if it fails.
     pub(super) is_quiet: bool,
-    /// Files that vanish or cannot be read are no failure.
+    /// Files that vanish or cannot be read are not a failure.
     pub(super) may_skip_files: bool,
 }
 
@@ -81,7 +81,7 @@ impl Call {
                         "the password in `password_file` does not open the repository".into()
                     );
                 }
-                Some(LOCKED) if lease.is_some() && clock::boottime() < began + LOCK_PATIENCE => {}
+                Some(LOCKED) if lease.is_some() && clock::boottime() < began + LOCK_TIMEOUT => {}
                 Some(_) => return Err(format!("restic has failed: {error}").into()),
                 None => return Err("restic was killed; if memory ran out, raise `memory`".into()),
             }
@@ -220,10 +220,10 @@ impl Errors {
             self.series = None;
             return Ok(());
         }
-        let earlier = self.series.filter(|(_, last)| now < *last + PATIENCE);
+        let earlier = self.series.filter(|(_, last)| now < *last + TIMEOUT);
         let first = earlier.map_or(now, |(first, _)| first);
         self.series = Some((first, now));
-        if now >= first + PATIENCE {
+        if now >= first + TIMEOUT {
             return Err(format!("the repository keeps failing: {}", cause(&self.last)).into());
         }
         Ok(())

@@ -11,7 +11,7 @@ use kodo_sys::Result;
 use kodo_sys::conntrack::{Change, Entry, Table};
 
 use super::message::{Appended, Batch, Hello, Message};
-use super::{PATIENCE, QUIET, Shared, Timers};
+use super::{QUIET, Shared, TIMEOUT, Timers};
 
 const CONNECT: Duration = Duration::from_secs(1);
 const RETRY: Duration = Duration::from_millis(300);
@@ -70,7 +70,7 @@ fn follow(shared: &Shared, peer: &String, address: IpAddr) -> Result<()> {
     let mut channel = shared
         .secure(&TcpStream::connect_timeout(&(address, PORT).into(), CONNECT)?, Side::Caller)?;
     channel.send(&Hello { node: shared.setup.node.clone(), is_current: Appended(true) })?;
-    let mut table = Table::open(PATIENCE)?;
+    let mut table = Table::open(TIMEOUT)?;
     let mut reported_at = Instant::now();
     // Whether all messages since the last `Begin` were applied, and whether one was an `End`.
     let mut is_sound = false;

@@ -11,7 +11,7 @@ use kodo_sys::Result;
 use kodo_sys::conntrack::{Change, Changes, Entry, TCP, Table, Tuple, UDP};
 
 use super::message::{Appended, Hello, Message};
-use super::{Follower, PATIENCE, QUIET, Shared};
+use super::{Follower, QUIET, Shared, TIMEOUT};
 
 /// How long changes are collected. A power loss breaks the connections of that time.
 const GATHER: Duration = Duration::from_millis(50);
@@ -139,7 +139,7 @@ impl Sender {
     /// room for the changes that happen meanwhile.
     fn send_table(&mut self, bits: u32, changes: &Changes) -> Result<()> {
         let mut result = Ok(true);
-        Table::open(PATIENCE)?.dump(bits, |(tuple, entry)| {
+        Table::open(TIMEOUT)?.dump(bits, |(tuple, entry)| {
             if result.is_ok() {
                 self.batch.insert(tuple, entry);
                 if self.batch.len() >= BATCH / 2 {
@@ -160,7 +160,7 @@ impl Sender {
         let mut part = Vec::new();
         let mut earlier = BTreeSet::new();
         let mut result = Ok(());
-        Table::open(PATIENCE)?.dump(bits, |change| {
+        Table::open(TIMEOUT)?.dump(bits, |change| {
             if result.is_ok() {
                 part.push(change);
                 if part.len() >= BATCH / 2 {

@@ -121,7 +121,7 @@ impl Site {
 
     fn entries(&self, gateway: usize) -> Vec<Change> {
         let mut all = Vec::new();
-        let mut table = self.gateways[gateway].enter(|| Table::open(PATIENCE)).unwrap();
+        let mut table = self.gateways[gateway].enter(|| Table::open(TIMEOUT)).unwrap();
         table.dump(FORWARDED, |change| all.push(change)).unwrap();
         all
     }
@@ -130,7 +130,7 @@ impl Site {
 /// Waits until a process reports that the standby has the table, or lacks it.
 fn await_table(link: &mut Link, is_complete: bool) {
     // The pause between two checks grows with the time that the first took.
-    let longest_pause = serve::REST * PATIENCE;
+    let longest_pause = serve::REST * TIMEOUT;
     loop {
         let has_report = link.is_readable_within(Some(longest_pause)).unwrap();
         assert!(has_report, "no report with is_complete = {is_complete}");
@@ -236,7 +236,7 @@ fn flows_of_udp_ping_esp_and_gre_outlast_their_timeouts_and_a_failover() {
 #[ignore = "needs root and nftables"]
 fn check_reports_and_repairs_lost_entries_but_not_those_that_come_and_go() {
     let Some(site) = Site::new() else { return };
-    site.gateways[1].enter(|| Table::open(PATIENCE)?.add_spacers(100, DAY)).unwrap();
+    site.gateways[1].enter(|| Table::open(TIMEOUT)?.add_spacers(100, DAY)).unwrap();
     let open: Vec<_> = (0..300).map(|_| site.connect()).collect();
     let [_active, mut standby] = site.replicate(Timers { check: SECOND / 10, ..LARGE });
     let is_over = Arc::new(AtomicBool::new(false));
@@ -253,7 +253,7 @@ fn check_reports_and_repairs_lost_entries_but_not_those_that_come_and_go() {
         assert!(!is_over.swap(true, Relaxed), "a false alarm");
     });
     let lost: Vec<_> = site.entries(1).into_iter().map(|(tuple, _)| (tuple, None)).collect();
-    site.gateways[1].enter(|| Table::open(PATIENCE)?.apply(&lost)).unwrap();
+    site.gateways[1].enter(|| Table::open(TIMEOUT)?.apply(&lost)).unwrap();
     await_table(&mut standby, false);
     await_table(&mut standby, true);
     site.route_through(2);

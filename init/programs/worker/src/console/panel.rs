@@ -131,8 +131,8 @@ fn summary(status: &Status, machine: &Machine, problems: &[Problem]) -> Vec<Stri
     let itself = |node: &&NodeStatus| node.name == status.node;
     for node in status.nodes.iter().filter(itself) {
         let mut held = held_back(node);
-        if !status.illness.is_empty() {
-            let _ = write!(held, "  {}", status.illness);
+        if !status.health_cause.is_empty() {
+            let _ = write!(held, "  {}", status.health_cause);
         }
         if !held.is_empty() {
             lines.push(format!("this node{held}"));

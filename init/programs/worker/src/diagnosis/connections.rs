@@ -21,7 +21,7 @@ use crate::helpers::balancer::table::{Key, Page};
 
 /// Lists at once.
 const TASKS: usize = 2;
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Ends a list that has reached its limit.
 const ENOUGH: io::ErrorKind = io::ErrorKind::QuotaExceeded;
 
@@ -163,12 +163,12 @@ impl List<'_> {
     /// Lists the kernel's tracked connections. If the task asks for it, also deletes those that it
     /// lists.
     fn write_flows(&mut self) -> Result<()> {
-        let mut deletions = Table::open(PATIENCE)?;
+        let mut deletions = Table::open(TIMEOUT)?;
         // Spacers are dummy entries that let the kernel pause while it lists a large table, so that
         // no heartbeat is delayed. A node without a standby has none yet. Adding fails only while
         // the table is full.
         let _ = crate::conntrack::add_spacers();
-        Table::open(PATIENCE)?.list(|found| {
+        Table::open(TIMEOUT)?.list(|found| {
             let is_selected =
                 self.write_if_selected(found.as_ref().map(|(tuple, entry)| flow(*tuple, entry)))?;
             match found.filter(|_| is_selected && self.task.deletes) {

@@ -14,7 +14,7 @@ use super::Lines;
 /// Tests at once.
 const TASKS: usize = 4;
 /// Longer than the kernel's search for a neighbour, whose failure is the better message.
-const PATIENCE: Duration = Duration::from_secs(4);
+const TIMEOUT: Duration = Duration::from_secs(4);
 const PING_INTERVAL: Duration = Duration::from_secs(1);
 
 pub(crate) fn run(pid1: Link) -> Result<()> {
@@ -24,7 +24,7 @@ pub(crate) fn run(pid1: Link) -> Result<()> {
 fn explained(error: &io::Error) -> String {
     const EMSGSIZE: i32 = 90;
     match error.kind() {
-        ErrorKind::TimedOut => format!("no answer within {} s", PATIENCE.as_secs()),
+        ErrorKind::TimedOut => format!("no answer within {} s", TIMEOUT.as_secs()),
         ErrorKind::ConnectionRefused => {
             "refused: the host answers, but nothing listens on that port".to_owned()
         }
@@ -84,7 +84,7 @@ fn carry_out(test: &NetTest, lines: &mut Lines) -> Result<()> {
         NetTest::Lookup { .. } => report(lines, addresses, began, &Ok(None)),
         NetTest::Connect { port, .. } => {
             let began = Instant::now();
-            let stream = tcp::connect((address, port).into(), source, PATIENCE);
+            let stream = tcp::connect((address, port).into(), source, TIMEOUT);
             report(
                 lines,
                 vec![address],
@@ -96,7 +96,7 @@ fn carry_out(test: &NetTest, lines: &mut Lines) -> Result<()> {
             let echo = Echo::open(address, source);
             let began = Instant::now();
             let result = echo.and_then(|echo| {
-                echo.ping(sequence, size.into(), PATIENCE).and_then(|()| echo.source().map(Some))
+                echo.ping(sequence, size.into(), TIMEOUT).and_then(|()| echo.source().map(Some))
             });
             report(lines, vec![address], began, &result)?;
             if sequence < count {

@@ -40,7 +40,7 @@ use self::rules::{Health, Rules};
 use self::transfer::Transfer;
 
 /// Limit for an answer of the kernel.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 /// Interval of reports to the API and to the other nodes.
 const TICK: Duration = Duration::from_secs(1);
 /// How long after a takeover unknown connections are adopted: if all nodes are there, and if the
@@ -74,7 +74,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
     };
     kernel::load(&setup.balancers)?;
     let poller = Poller::new()?;
-    let mut ipvs = Ipvs::open(PATIENCE)?;
+    let mut ipvs = Ipvs::open(TIMEOUT)?;
     let (rules, health) = Rules::adopt(&mut ipvs, &setup.balancers)?;
     // A takeover may have happened while no helper ran.
     kernel::adopt_unknown(true)?;

@@ -1,9 +1,10 @@
 //! The files helper: receives, tries, installs and stores the roots and files of services.
 //!
-//! It starts with the first update that needs it. The reader has authenticated and parsed each
-//! update; of outside input, this process only opens messages that are sealed with an update's key.
+//! It starts with the first change that needs it. The reader has authenticated and parsed each
+//! change; of outside input, this process only opens messages that are sealed with a change's key.
 //! Nothing else waits for it. After a restart it adopts the files, and undoes a trial.
 
+mod change_set;
 mod offer;
 mod partition;
 mod persistence;
@@ -12,7 +13,6 @@ mod room;
 mod root;
 mod site;
 mod store;
-mod update;
 mod versions;
 
 use std::collections::BTreeMap;
@@ -41,10 +41,10 @@ use self::offer::Offer;
 use self::persistence::Persistence;
 use self::site::Site;
 use self::store::Store;
-use self::update::Update;
+use crate::helpers::files::change_set::ChangeSet;
 use crate::helpers::files::plan::Plan;
 
-/// Size limit of a [`Plan`]: an update, sealed and in clear, with room to spare.
+/// Size limit of a [`Plan`]: a change, sealed and in clear, with room to spare.
 const PLAN: usize = 4 * kodo_sealed::LARGEST;
 /// Interval at which deadlines are checked, and progress is reported.
 const TICK: Duration = Duration::from_millis(500);
@@ -101,19 +101,19 @@ struct Helper {
     /// The sites, keyed by the name of their root's directory.
     sites: BTreeMap<String, Site>,
     offer: Option<Offer>,
-    active: Option<Update>,
-    /// The serial number of the active update.
+    active: Option<ChangeSet>,
+    /// The serial number of the active change.
     serial: u64,
     applied: Applied,
     /// The device of the state partition.
     partition: Option<String>,
-    /// Whether the active update is on that partition, or was passed to the persistence thread.
+    /// Whether the active change is on that partition, or was passed to the persistence thread.
     written: bool,
     /// Whether the persistence thread is reading the partition.
     loading: bool,
     /// The deadline for the persistence thread's next answer, while it reads or writes.
     disk_due_at: Duration,
-    /// Bytes that were loaded or stored for the active update, and when that was last reported.
+    /// Bytes that were loaded or stored for the active change, and when that was last reported.
     progress: u64,
     progress_reported_at: Duration,
     /// The number of the latest offer.
@@ -269,7 +269,7 @@ impl Helper {
     }
 
     /// Decodes a plan. The inner result is that of taking over the content that is here already.
-    fn open(&mut self, memory: Option<OwnedFd>) -> Result<(Update, Result<()>)> {
+    fn open(&mut self, memory: Option<OwnedFd>) -> Result<(ChangeSet, Result<()>)> {
         let mut plan: Plan = kodo_processes::channel::decode(&content(
             memory.ok_or(ErrorKind::InvalidInput)?,
             PLAN,
@@ -287,7 +287,7 @@ impl Helper {
         let opened = opened.and_then(|()| inline.iter().try_for_each(put));
         let sites = plan.services.iter().filter_map(|service| self.sites.get(&service.service));
         let in_image = sites.flat_map(|site| &site.image.entries).map(|entry| entry.id).collect();
-        let mut update = Update::new(plan, in_image);
+        let mut update = ChangeSet::new(plan, in_image);
         let opened = opened.and_then(|()| update.read_indexes(&self.host, &mut self.store));
         Ok((update, opened))
     }
@@ -298,7 +298,7 @@ impl Helper {
         let sealed = content(memory.try_clone()?, transfer::LARGEST)?;
         let unknown = || {
             Error::other(
-                "this node does not know the update: another `kodo apply` has replaced it, or the node has restarted",
+                "this node does not know the change: another `kodo apply` has replaced it, or the node has restarted",
             )
         };
         let offered = self.offer.as_mut().and_then(|offer| {
@@ -356,7 +356,7 @@ impl Helper {
         memory.write_all_at(&seal(&answer, &key)?, 0)
     }
 
-    /// Installs and stores the active update as far as possible, and reports changes.
+    /// Installs and stores the active change as far as possible, and reports changes.
     fn advance(&mut self) -> Result<()> {
         if self.active.as_mut().is_some_and(|active| core::mem::take(&mut active.has_grown)) {
             self.collect_garbage();
@@ -398,7 +398,7 @@ impl Helper {
         Ok(())
     }
 
-    /// Installs the files of the active update, which are complete.
+    /// Installs the files of the active change, which are complete.
     fn commit(&mut self, plan: &Plan) {
         if let Err(error) = self.create_versions(plan) {
             return self.install_failed(error.to_string());
@@ -427,7 +427,7 @@ impl Helper {
         }
     }
 
-    /// Installs the files of `listing` in a root, or with `None` those of the active update. If
+    /// Installs the files of `listing` in a root, or with `None` those of the active change. If
     /// anything has changed, asks PID 1 to reload the service and returns true.
     fn install(&mut self, directory: &str, listing: Option<&Listing>) -> Result<bool> {
         let Some(site) = self.sites.get_mut(directory) else { return Ok(false) };
@@ -442,7 +442,7 @@ impl Helper {
     fn collect_garbage(&mut self) {
         let updates = self.active.iter().chain(self.offer.iter().map(|offer| &offer.update));
         // Remove nothing while an index is missing, because that index may list any stored file.
-        if !updates.clone().all(Update::is_known) {
+        if !updates.clone().all(ChangeSet::is_known) {
             return;
         }
         let installed =

@@ -31,7 +31,7 @@ use kodo_processes::net::{FromNet, Lease, Part, PortSetup, ToNet, WireSetup};
 
 /// Limit for an answer of the kernel, which comes at once or after RTNL is free. PID 1 gives up
 /// earlier.
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Interval at which the NICs are steered again. A driver's reset need not show as a change of
 /// carrier.
@@ -82,7 +82,7 @@ struct Helper {
 impl Helper {
     fn new(pid1: Link) -> Result<Helper> {
         let (gates, bound, ports, nics, sysctls) = Default::default();
-        Ok(Helper { pid1, route: Route::open(PATIENCE)?, gates, bound, ports, nics, sysctls })
+        Ok(Helper { pid1, route: Route::open(TIMEOUT)?, gates, bound, ports, nics, sysctls })
     }
 
     fn serve(&mut self, request: ToNet) -> Result<()> {

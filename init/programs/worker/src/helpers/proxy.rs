@@ -20,7 +20,9 @@ use kodo_node::io::Unserved;
 use kodo_node::status::name;
 use kodo_processes::admin::FromNode;
 use kodo_processes::channel::{Incoming, Link, memory};
-use kodo_processes::proxy::{Facts, FromProxy, Instance, STATE, Situation, ToAcme, ToProxy, Wish};
+use kodo_processes::proxy::{
+    Desired, Facts, FromProxy, Instance, STATE, Situation, ToAcme, ToProxy,
+};
 use kodo_settings::haproxy::LOCAL;
 use kodo_sys::poll::{Interest, Poller, Ready};
 use kodo_sys::seqpacket::Channel;
@@ -33,14 +35,14 @@ use self::store::Store;
 /// Interval of looks at a reload or a disk that is awaited.
 const LOOK: Duration = Duration::from_millis(500);
 /// The newest wish. With it, a restarted helper leaves the certificates in place.
-const WISH: &str = "/run/proxy.wish";
+const DESIRED: &str = "/run/proxy.wish";
 const KEY_PID1: u64 = 0;
 const KEY_ACME: u64 = 1;
 
 /// One acme process.
 struct Acme {
     channel: Channel,
-    wishes: u64,
+    revision: u64,
     told: Facts,
 }
 
@@ -50,14 +52,14 @@ impl Acme {
         postcard::to_allocvec(message).is_ok_and(|bytes| self.channel.send(&bytes, None).is_ok())
     }
 
-    /// Receives the next [`Wish`], which is in the memory attached to a datagram. Returns `None` if
-    /// the channel is closed or the wish is invalid.
-    fn receive_wish(&mut self) -> Option<Wish> {
+    /// Receives the next [`Desired`], which is in the memory attached to a datagram. Returns `None`
+    /// if the channel is closed or the wish is invalid.
+    fn receive_desired(&mut self) -> Option<Desired> {
         let attached = self.channel.receive(&mut [0; 8]).ok()?.descriptor?;
-        self.wishes += 1;
+        self.revision += 1;
         kodo_processes::channel::decode(&memory::content(attached, 3 * STATE).ok()?)
             .ok()
-            .filter(|wish: &Wish| wish.state.len() <= STATE)
+            .filter(|desired: &Desired| desired.state.len() <= STATE)
     }
 }
 
@@ -67,7 +69,7 @@ struct Helper {
     locals: BTreeMap<String, Local>,
     /// Nothing is written before this is known: it has the drains.
     situation: Option<Situation>,
-    wish: Wish,
+    desired: Desired,
     store: Store,
     /// The state of each group's servers, and what PID 1 knows of it.
     unserved: BTreeMap<String, Unserved>,
@@ -83,7 +85,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let mut ready = Ready::new();
     let mut helper = Helper::default();
     poller.add(&pid1, KEY_PID1, Interest::Read)?;
-    helper.wish = std::fs::read(WISH)
+    helper.desired = std::fs::read(DESIRED)
         .ok()
         .and_then(|bytes| kodo_processes::channel::decode(&bytes).ok())
         .unwrap_or_default();
@@ -93,8 +95,8 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
         let is_done = helper.advance(&mut pid1)? & helper.report();
         poller.wait(&mut ready, pause.into_iter().chain((!is_done).then_some(LOOK)).min())?;
         if ready.iter().any(|event| event.key == KEY_ACME) {
-            match helper.acme.as_mut().and_then(Acme::receive_wish) {
-                Some(wish) => helper.handle_wish(wish, &mut pid1)?,
+            match helper.acme.as_mut().and_then(Acme::receive_desired) {
+                Some(desired) => helper.handle_desired(desired, &mut pid1)?,
                 None => helper.acme = None,
             }
         } else if ready.iter().next().is_some() {
@@ -176,12 +178,12 @@ impl Helper {
             ToProxy::Acme => {
                 self.acme = attached.map(|descriptor| Acme {
                     channel: Channel::from_fd(descriptor),
-                    wishes: 0,
+                    revision: 0,
                     told: Facts::default(),
                 });
                 if let Some(acme) = &self.acme {
                     poller.add(&acme.channel, KEY_ACME, Interest::Read)?;
-                    acme.send(&ToAcme::State(self.wish.state.clone()));
+                    acme.send(&ToAcme::State(self.desired.state.clone()));
                     // The process before it may have lacked the key.
                     self.store.content = None;
                 }
@@ -190,11 +192,11 @@ impl Helper {
         Ok(())
     }
 
-    /// Adopts and saves a new [`Wish`] of the acme process. Logs each new certificate and each new
-    /// problem in its report.
-    fn handle_wish(&mut self, wish: Wish, pid1: &mut Link) -> Result<()> {
-        for new in wish.report.iter().take(kodo_settings::acme::CERTIFICATES) {
-            let old = self.wish.report.iter().find(|report| report.proxy == new.proxy);
+    /// Adopts and saves a new [`Desired`] of the acme process. Logs each new certificate and each
+    /// new problem in its report.
+    fn handle_desired(&mut self, desired: Desired, pid1: &mut Link) -> Result<()> {
+        for new in desired.report.iter().take(kodo_settings::acme::CERTIFICATES) {
+            let old = self.desired.report.iter().find(|report| report.proxy == new.proxy);
             let now = kodo_sys::time_of_day::now().as_secs().cast_signed();
             if let Some(expires) =
                 new.expires.filter(|_| new.serial != old.and_then(|old| old.serial.clone()))
@@ -216,9 +218,9 @@ impl Helper {
             }
         }
         // Without the file, a restarted helper waits for the partition or another node.
-        let _ = postcard::to_allocvec(&wish)
-            .map(|bytes| super::replace(Path::new(WISH), &bytes, 0o600));
-        self.wish = wish;
+        let _ = postcard::to_allocvec(&desired)
+            .map(|bytes| super::replace(Path::new(DESIRED), &bytes, 0o600));
+        self.desired = desired;
         Ok(())
     }
 
@@ -233,7 +235,7 @@ impl Helper {
         match (&situation.partition, &self.acme) {
             (Some((device, is_own)), Some(acme)) => {
                 let was_read = self.store.content.is_some();
-                let state = Some(&self.wish.state).filter(|state| *is_own && !state.is_empty());
+                let state = Some(&self.desired.state).filter(|state| *is_own && !state.is_empty());
                 is_stored = self.store.advance(now, device, state);
                 // Newly read content goes to the acme process. If that fails, it is read again.
                 self.store
@@ -251,7 +253,7 @@ impl Helper {
         for instance @ Instance { service, port, .. } in &self.instances {
             let local = self.locals.entry(service.clone()).or_default();
             let progress = local
-                .write(&directory(instance), instance, &situation.marks, &self.wish)
+                .write(&directory(instance), instance, &situation.marks, &self.desired)
                 .map(|()| local.progress(now, *port));
             is_loaded &= matches!(progress, Ok(Progress::Loaded));
             waits |= matches!(progress, Ok(Progress::NeedsReload | Progress::Reloading));
@@ -277,7 +279,7 @@ impl Helper {
         let facts = Facts {
             groups: if is_read { situation.groups.clone() } else { Vec::new() },
             peers: situation.peers.clone(),
-            fulfilled: if waits { acme.told.fulfilled } else { acme.wishes },
+            fulfilled: if waits { acme.told.fulfilled } else { acme.revision },
             trouble,
         };
         if facts != acme.told && acme.send(&ToAcme::Facts(facts.clone())) {
@@ -291,8 +293,8 @@ impl Helper {
     fn report(&mut self) -> bool {
         let Some((admin, known)) = &mut self.admin else { return true };
         let pending = match &self.acme {
-            Some(acme) if acme.wishes > 0 => {
-                (acme.told.fulfilled < acme.wishes).then_some("it is being installed")
+            Some(acme) if acme.revision > 0 => {
+                (acme.told.fulfilled < acme.revision).then_some("it is being installed")
             }
             _ => Some("the acme process does not run"),
         };
@@ -304,7 +306,7 @@ impl Helper {
                 ..AcmeCertificate::default()
             };
             let latest = self
-                .wish
+                .desired
                 .report
                 .iter()
                 .find(|report| report.proxy == *proxy)

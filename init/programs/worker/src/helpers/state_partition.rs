@@ -1,4 +1,4 @@
-//! The disk helper: the partition with the operators' orders and the latest applied cluster file.
+//! The disk helper: the partition with the operators' commands and the latest applied cluster file.
 //!
 //! Loads the disk's driver, finds the partition, and reads and writes the operator settings.
 //! Each of these may hang for ever if the disk does. PID 1 and the node never wait for this helper:
@@ -10,7 +10,7 @@
 //! selects its slot, so the newest table that is certainly on the disk is never overwritten.
 //! Pages 4 to 63 have the newest events, and 192 to 253 the certificates from ACME ([`area`]).
 //! Page 255 marks a graceful shutdown, until the next boot.
-//! Further on is the latest applied update ([`record`]). This helper reads it at boot; the files
+//! Further on is the latest applied change ([`record`]). This helper reads it at boot; the files
 //! helper writes it.
 
 pub(crate) mod area;
@@ -100,11 +100,11 @@ impl Helper {
         match read(&Path::new("/dev").join(device)) {
             Ok((disk, slots)) => {
                 let found = FromDisk::Found { device: device.clone(), slots };
-                let kept = match stored_update(&disk) {
+                let kept = match stored_change(&disk) {
                     Ok(kept) => kept,
                     Err(error) => {
                         let text = format!(
-                            "state partition {}: cannot read the applied update: {error}",
+                            "state partition {}: cannot read the applied change: {error}",
                             self.name
                         );
                         self.trouble(&text)?;
@@ -159,8 +159,8 @@ fn write(disk: &Disk, serial: u64, table: &[u8]) -> Result<()> {
     pages.try_for_each(|(number, bytes)| disk.write(number, &Page::of(bytes)))
 }
 
-/// The stored update, in memory for another process.
-fn stored_update(disk: &Disk) -> Result<Option<OwnedFd>> {
+/// The stored change, in memory for another process.
+fn stored_change(disk: &Disk) -> Result<Option<OwnedFd>> {
     Record::newest(disk)?.map(|record| share(&record.update(disk)?)).transpose()
 }
 
@@ -169,7 +169,7 @@ mod tests {
     use kodo_config::Cluster;
     use kodo_node::Node;
     use kodo_node::io::Input;
-    use kodo_sealed::{Update, files};
+    use kodo_sealed::{ChangeSet, files};
     use kodo_tests_released::{CHANGE, CLUSTER};
 
     use super::*;
@@ -192,16 +192,16 @@ mod tests {
             assert_eq!(standby, [true, false], "{}", release.commit);
 
             if let Some(record) = Record::newest(&disk).unwrap() {
-                let update = Update::kept(record.update(&disk).unwrap(), &cluster.keys, image);
+                let update = ChangeSet::kept(record.update(&disk).unwrap(), &cluster.keys, image);
                 assert_eq!(update.unwrap().bundle.text, CLUSTER.replace(CHANGE.0, CHANGE.1));
-                found.push(format!("update of {}", release.commit));
+                found.push(format!("change of {}", release.commit));
             }
             if let Some(events) = area::EVENTS.read(&disk) {
                 assert!(String::from_utf8_lossy(&events).contains("standby"));
                 found.push(format!("events of {}", release.commit));
             }
         }
-        let updates = ["96f91c0", "6b95e5ba", "779dd19d"].map(|it| format!("update of {it}"));
+        let updates = ["96f91c0", "6b95e5ba", "779dd19d"].map(|it| format!("change of {it}"));
         let events = ["6b95e5ba", "779dd19d"].map(|it| format!("events of {it}"));
         for stored in updates.iter().chain(&events) {
             assert!(found.contains(stored), "{stored}");

@@ -18,7 +18,7 @@ pub(crate) struct Uevent<'a> {
 }
 
 impl<'a> Uevent<'a> {
-    /// Parses a message. `None` if it is no event of the kernel, or another kind of event.
+    /// Parses a message. `None` if it is not an event of the kernel, or another kind of event.
     pub(crate) fn parse(message: &'a [u8]) -> Option<Uevent<'a>> {
         let mut event = Uevent::default();
         let mut action = None;

@@ -2,7 +2,7 @@
 //!
 //! It sets each volume up, mounts it on the node that the engine chooses, and reports its state
 //! here. Everything may hang for as long as a disk does. So each volume has a thread of its own,
-//! which carries out its [`Order`]s one after the other. Each kind has a module: [`mirror`],
+//! which carries out its [`Task`]s one after the other. Each kind has a module: [`mirror`],
 //! [`shared`] and [`synced`]. A second thread serves exports, imports and backups: [`archive`].
 
 mod archive;
@@ -35,7 +35,7 @@ use std::time::Duration;
 use kodo_api::VolumeAction;
 use kodo_engine::surface::Reason;
 use kodo_node::fact::{Class, EventKind};
-use kodo_node::io::{ActError, Action, CopyState, CopyStatus, Token, VolumeFacts, VolumeId};
+use kodo_node::io::{ActError, Action, ReplicaState, ReplicaStatus, Token, VolumeFacts, VolumeId};
 use kodo_settings::disks::Refusal;
 use kodo_settings::volume::FileSystem;
 use kodo_sys::Result;
@@ -53,8 +53,7 @@ use self::repair::Repair;
 pub(crate) use self::synced::child as sync_child;
 use super::block_devices::{Next, Storage};
 use super::tools;
-use kodo_processes::channel::DATAGRAM;
-use kodo_processes::channel::Link;
+use kodo_processes::channel::{DATAGRAM, Link};
 use kodo_processes::storage::{Question, Reply};
 use kodo_processes::volume::{FromVolume, Secrets, Situation, StoreSetup, ToVolume, VolumeSetup};
 
@@ -64,8 +63,8 @@ pub(crate) const MOUNTED: &str = "/run/volume";
 /// The error for PID 1. The log has the reason.
 const FAILED: ActError = ActError::Errno(5);
 
-/// An order for the thread of a volume.
-enum Order {
+/// A command for the thread of a volume.
+enum Task {
     /// Partitions came or went.
     Look,
     Mount(Token, Reason),
@@ -89,7 +88,7 @@ impl Asker {
 
 /// The thread of a volume.
 struct Worker {
-    orders: Sender<Order>,
+    orders: Sender<Task>,
     mirror: Option<Arc<Mirror>>,
     volume: Volume,
 }
@@ -114,7 +113,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
     let workers: Vec<Option<Worker>> =
         numbered.map(|(setup, id)| Some(Worker::start(id, setup?, &node, &mut storage))).collect();
     for trouble in storage.troubles.drain(..) {
-        node.say(&FromVolume::Log(Class::alert(EventKind::DiskError, ""), trouble));
+        node.report(&FromVolume::Log(Class::alert(EventKind::DiskError, ""), trouble));
     }
     mirror::question::listen(
         workers.iter().flatten().filter_map(|worker| worker.mirror.clone()).collect(),
@@ -124,22 +123,21 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
     while let Some(next) = storage.next(&mut pid1)? {
         let Next::Asked(request, attached) = next else {
             for worker in workers.iter().flatten() {
-                worker.order(Order::Look);
+                worker.order(Task::Look);
             }
             continue;
         };
         match request {
-            ToVolume::Act(token, Action::Mount(id, why)) if order(id, Order::Mount(token, why)) => {
-            }
+            ToVolume::Act(token, Action::Mount(id, why)) if order(id, Task::Mount(token, why)) => {}
             ToVolume::Act(token, Action::Unmount(id)) => {
                 // A volume that is never used here is not mounted.
-                if !order(id, Order::Unmount(token)) {
-                    node.say(&FromVolume::Done(token, Ok(())));
+                if !order(id, Task::Unmount(token)) {
+                    node.report(&FromVolume::Done(token, Ok(())));
                 }
             }
-            ToVolume::Act(token, _) => node.say(&FromVolume::Done(token, Err(ActError::Absent))),
-            ToVolume::Obey(token, id, action) => {
-                order(id, Order::Operator(token, action));
+            ToVolume::Act(token, _) => node.report(&FromVolume::Done(token, Err(ActError::Absent))),
+            ToVolume::OperatorCommand(token, id, action) => {
+                order(id, Task::Operator(token, action));
             }
             ToVolume::GoAlone(id, question) => {
                 if let Some(mirror) = worker(id).and_then(|worker| worker.mirror.as_ref()) {
@@ -158,7 +156,7 @@ pub(crate) fn run(mut pid1: Link) -> Result<()> {
             }
             ToVolume::Ask(id, question) => {
                 if let Some(channel) = attached {
-                    order(id, Order::Ask(question, Asker(channel.into())));
+                    order(id, Task::Ask(question, Asker(channel.into())));
                 }
             }
             ToVolume::Situation(id, situation) => {
@@ -222,20 +220,20 @@ impl Worker {
         Worker { orders, mirror, volume: shared }
     }
 
-    /// Passes an order on. It is carried out after those before it.
-    fn order(&self, order: Order) -> bool {
-        if let Order::Mount(..) | Order::Unmount(_) = order {
-            self.volume.wanted.store(matches!(order, Order::Mount(..)), Ordering::Relaxed);
+    /// Passes a command on. It is carried out after those before it.
+    fn order(&self, order: Task) -> bool {
+        if let Task::Mount(..) | Task::Unmount(_) = order {
+            self.volume.wanted.store(matches!(order, Task::Mount(..)), Ordering::Relaxed);
         }
         // The volume's thread is busy with that repair.
-        if let Order::Ask(Question::RepairProgress(line), asker) = order {
+        if let Task::Ask(Question::RepairProgress(line), asker) = order {
             asker.reply(|| Ok(self.volume.repair.progress(line)));
             return true;
         }
         match (&order, &self.mirror) {
-            (Order::Unmount(_), Some(mirror)) => mirror.interrupt(),
+            (Task::Unmount(_), Some(mirror)) => mirror.interrupt(),
             // The volume's thread may wait for the answer that this order gives.
-            (Order::Operator(token, VolumeAction::Vouch), Some(mirror))
+            (Task::Operator(token, VolumeAction::Vouch), Some(mirror))
                 if mirror.vouch_while_asking(*token) =>
             {
                 return true;
@@ -258,11 +256,11 @@ impl Node {
         self.secrets.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    fn say(&self, message: &FromVolume) {
-        self.say_with(message, None);
+    fn report(&self, message: &FromVolume) {
+        self.report_with(message, None);
     }
 
-    fn say_with(&self, message: &FromVolume, attached: Option<BorrowedFd<'_>>) {
+    fn report_with(&self, message: &FromVolume, attached: Option<BorrowedFd<'_>>) {
         let mut buffer = [0; DATAGRAM];
         if let Ok(bytes) = kodo_processes::channel::encode(message, &mut buffer) {
             // If PID 1 is gone, so is this node.
@@ -287,7 +285,7 @@ struct Volume {
     archives: Archives,
     mapping: Mapping,
     holds: hold::Holds,
-    /// The newest order was to mount, not to unmount.
+    /// The newest command was to mount, not to unmount.
     wanted: Arc<AtomicBool>,
     situation: Arc<Mutex<Situation>>,
     repair: Repair,
@@ -300,7 +298,7 @@ impl Volume {
 
     /// Raises a lasting problem of the volume, or with `None` ends it.
     fn fault(&self, reason: kodo_api::Reason, cause: Option<String>) {
-        self.node.say(&FromVolume::Fault(reason, self.name.clone(), cause));
+        self.node.report(&FromVolume::Fault(reason, self.name.clone(), cause));
     }
 
     /// The refusal to destroy a partition that is mounted.
@@ -326,33 +324,37 @@ impl Volume {
     }
 
     fn log(&self, class: Class, text: &str) {
-        self.node.say(&FromVolume::Log(class, format!("volume {}: {text}", self.name)));
+        self.node.report(&FromVolume::Log(class, format!("volume {}: {text}", self.name)));
     }
 
     fn alert(&self, text: &str) {
         self.log(Class::alert(EventKind::VolumeError, &self.name), text);
     }
 
-    /// Answers an order to mount or unmount.
+    /// Answers a command to mount or unmount.
     fn done(&self, token: Token, result: Outcome) {
         let result = result.inspect_err(|why| self.alert(why));
-        self.node.say(&FromVolume::Done(token, result.map_err(|_| FAILED)));
+        self.node.report(&FromVolume::Done(token, result.map_err(|_| FAILED)));
     }
 
-    /// Answers an operator. Returns whether the order has begun.
+    /// Answers an operator. Returns whether the command has begun.
     fn obeyed(&self, token: Token, result: Outcome) -> bool {
         let begun = result.is_ok();
-        self.node.say(&FromVolume::Obeyed(token, result));
+        self.node.report(&FromVolume::CommandDone(token, result));
         begun
     }
 
     fn facts(&self, facts: VolumeFacts) {
-        self.node.say(&FromVolume::Facts(self.id, facts));
+        self.node.report(&FromVolume::Facts(self.id, facts));
     }
 
     /// Reports whether a volume without a partner can be used here.
     fn usable(&self, yes: bool) {
-        let state = if yes { CopyState::Alone } else { CopyState::Unusable };
-        self.node.say(&FromVolume::Copy(self.id, CopyStatus { state, ..CopyStatus::default() }, 0));
+        let state = if yes { ReplicaState::Alone } else { ReplicaState::Unusable };
+        self.node.report(&FromVolume::Copy(
+            self.id,
+            ReplicaStatus { state, ..ReplicaStatus::default() },
+            0,
+        ));
     }
 }

@@ -1,13 +1,13 @@
-//! Translates an update into the files helper's tasks for each service.
+//! Translates a change into the files helper's tasks for each service.
 
 use kodo_config::cluster::{Member, ProbeKind, Provider, Service};
-use kodo_config::{Change, Cluster, Place, Takes};
+use kodo_config::{Change, ChangeCost, Cluster, Place};
 use kodo_node::config::Target;
 use kodo_node::io::ServiceId;
 use kodo_processes::plan::Duties;
 use kodo_processes::svc::{CheckSetup, ServiceSetup};
 use kodo_sealed::files::{Digests, Listing};
-use kodo_sealed::manifest::AnyUpdate;
+use kodo_sealed::manifest::AnyChangeSet;
 
 use super::Known;
 use super::history::Deploys;
@@ -15,13 +15,13 @@ use super::versions::Versions;
 use crate::helpers::files::plan::Delivery;
 use crate::setup::Starts;
 
-/// An update, and the configuration that the reader has derived from it.
+/// A change, and the configuration that the reader has derived from it.
 pub(super) struct Next<'a> {
     pub(super) known: &'a Known,
     /// The cluster file of the image.
     pub(super) booted: &'a Cluster,
     pub(super) cluster: &'a Cluster,
-    pub(super) update: &'a AnyUpdate,
+    pub(super) update: &'a AnyChangeSet,
     pub(super) changes: &'a [Change],
     pub(super) config: &'a kodo_node::Config,
     pub(super) duties: &'a Duties,
@@ -112,25 +112,26 @@ impl Next<'_> {
             let is_rebuilt = self.versions.root(name) != self.known.running.versions.root(name);
             let key = if is_rebuilt { "root file system" } else { "version" };
             let place = Place { table: "service", name: name.clone(), keys: vec![key.into()] };
-            let takes = if previous == directory { Takes::Nothing } else { Takes::Deploy };
+            let takes =
+                if previous == directory { ChangeCost::Nothing } else { ChangeCost::Deploy };
             let is_added = self.known.running.versions.root(name).is_none();
-            (!is_added && (is_rebuilt || (takes == Takes::Deploy && !self.restarts(name))))
+            (!is_added && (is_rebuilt || (takes == ChangeCost::Deploy && !self.restarts(name))))
                 .then_some(Change { place, was: None, becomes: None, takes })
         };
         self.cluster.services.iter().filter_map(change).collect()
     }
 
-    /// Whether the update stops the whole group of the service `id`. The service's new version may
+    /// Whether the change stops the whole group of the service `id`. The service's new version may
     /// depend on the group's new definition, and so cannot be tried beforehand.
     fn stops_with_group(&self, id: ServiceId) -> bool {
         let old = &self.known.running.config;
         let groups =
-            kodo_engine::reload::parting(&old.engine, &self.config.engine).into_iter().flatten();
+            kodo_engine::staging::parting(&old.engine, &self.config.engine).into_iter().flatten();
         let mut members = groups.flat_map(|group| &old.engine.groups[group.index()].members);
         members.any(|member| old.resources[member.index()] == Target::Service(id))
     }
 
-    /// The directory of a service before and after the update.
+    /// The directory of a service before and after the change.
     fn directories(&self, service: &str) -> [String; 2] {
         [&self.known.running.versions, self.versions]
             .map(|versions| versions.directory(&self.known.image.versions, service))
@@ -143,7 +144,7 @@ impl Next<'_> {
     }
 
     fn restarts(&self, service: &str) -> bool {
-        self.changes_of(service).any(|change| change.takes != Takes::Nothing)
+        self.changes_of(service).any(|change| change.takes != ChangeCost::Nothing)
     }
 }
 
@@ -176,10 +177,10 @@ fn check(
     Ok(Some(CheckSetup { setup, is_partial: root.check_lacks_hook, timeout }))
 }
 
-/// The digests of all services' files after the update, and a line for each that changes.
+/// The digests of all services' files after the change, and a line for each that changes.
 pub(super) fn digests(
     cluster: &Cluster,
-    update: &AnyUpdate,
+    update: &AnyChangeSet,
     known: &Digests,
 ) -> Result<(Digests, Vec<String>), String> {
     let mut digests = Digests::new();

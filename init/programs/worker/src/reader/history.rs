@@ -11,7 +11,7 @@ use kodo_config::Change;
 use kodo_engine::Key;
 use kodo_sealed::files::{LARGEST, Listing};
 use kodo_sealed::history::{History, Record, Version, describe};
-use kodo_sealed::manifest::{AnyUpdate, Manifest};
+use kodo_sealed::manifest::{AnyChangeSet, Manifest};
 use kodo_sealed::root::Root;
 use serde::{Deserialize, Serialize};
 
@@ -21,10 +21,10 @@ use super::versions::Versions;
 /// The digests that are kept of older images. Each image has up to three.
 const OLDER: usize = 12;
 
-/// What the next update needs to know of the active one.
+/// What the next change needs to know of the active one.
 #[derive(Clone, Debug, Default, Serialize, Deserialize)]
 pub(crate) struct Deploys {
-    /// The key of the active update, which identifies the command that has made it.
+    /// The key of the active change, which identifies the command that has made it.
     pub(super) key: Option<Key>,
     listings: BTreeMap<String, Listing>,
     /// Without the listings of previous versions, which its encoding leaves out.
@@ -55,8 +55,8 @@ impl Deploys {
     }
 
     /// The state with this `update`, which has its final history.
-    fn after(known: &Known, update: &AnyUpdate) -> Deploys {
-        let AnyUpdate::Listed(manifest) = update else {
+    fn after(known: &Known, update: &AnyChangeSet) -> Deploys {
+        let AnyChangeSet::Listed(manifest) = update else {
             let mut listings = known.running.deploys.listings.clone();
             for (service, listing) in &mut listings {
                 *listing = update.listing(service).unwrap_or_else(|| listing.clone());
@@ -77,12 +77,12 @@ impl Deploys {
     /// Adds an operator's deploys to the history, and that to the `update`.
     pub(super) fn applied(
         known: &Known,
-        update: &mut AnyUpdate,
+        update: &mut AnyChangeSet,
         versions: &Versions,
         changes: &[Change],
         began_at: u64,
     ) -> Deploys {
-        let AnyUpdate::Listed(manifest) = update else { return Deploys::after(known, update) };
+        let AnyChangeSet::Listed(manifest) = update else { return Deploys::after(known, update) };
         let Known { image, running, by, .. } = known;
         let mut history = running.deploys.history();
         if !changes.is_empty() {
@@ -127,10 +127,14 @@ impl Deploys {
         Deploys::after(known, update)
     }
 
-    /// Corrects the history of a kept update for the services whose deployed root the image
+    /// Corrects the history of a kept change for the services whose deployed root the image
     /// replaces.
-    pub(super) fn adopted(known: &Known, update: &mut AnyUpdate, versions: &Versions) -> Deploys {
-        if let AnyUpdate::Listed(manifest) = update {
+    pub(super) fn adopted(
+        known: &Known,
+        update: &mut AnyChangeSet,
+        versions: &Versions,
+    ) -> Deploys {
+        if let AnyChangeSet::Listed(manifest) = update {
             for (service, record) in &mut manifest.history.services {
                 let original = known.image.versions.root(service);
                 // The content of another image's root is gone.
@@ -160,7 +164,7 @@ impl Deploys {
     }
 }
 
-/// Makes an update of this node's present configuration, with the versions of a `foreign` one that
+/// Makes a change of this node's present configuration, with the versions of a `foreign` one that
 /// are newer. Also returns whether there are any. `None` if it has no history.
 pub(super) fn merge(known: &Known, mut foreign: Manifest) -> Option<(Manifest, bool)> {
     let Known { running, active, .. } = known;

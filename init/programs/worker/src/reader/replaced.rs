@@ -2,9 +2,9 @@
 
 use std::collections::BTreeMap;
 
-use kodo_config::{Cluster, Takes};
+use kodo_config::{ChangeCost, Cluster};
 use kodo_sealed::files::{Id, is_certificate};
-use kodo_sealed::manifest::AnyUpdate;
+use kodo_sealed::manifest::AnyChangeSet;
 
 use super::{Known, NAME, error_text, lines};
 use crate::Outcome;
@@ -12,8 +12,8 @@ use crate::Outcome;
 /// The certificates among each service's applied files, by their paths.
 pub(crate) type Certificates = BTreeMap<String, BTreeMap<String, Id>>;
 
-/// Collects the certificates among the files that an update has for each service.
-pub(super) fn certificates(cluster: &Cluster, update: &AnyUpdate) -> Certificates {
+/// Collects the certificates among the files that a change has for each service.
+pub(super) fn certificates(cluster: &Cluster, update: &AnyChangeSet) -> Certificates {
     let of_service = |name: &String| {
         let entries = update.listing(name)?.entries.into_iter();
         let entries = entries.filter(|entry| is_certificate(&entry.path));
@@ -23,12 +23,12 @@ pub(super) fn certificates(cluster: &Cluster, update: &AnyUpdate) -> Certificate
 }
 
 /// Lists what booting an image would replace of the running configuration. `sealed` is the image's
-/// configuration as an update. Returns the hash of its cluster file, and one line for each
+/// configuration as a change. Returns the hash of its cluster file, and one line for each
 /// difference, with certificates and admin settings first.
 pub(super) fn by_image(known: &Known, sealed: Vec<u8>) -> Outcome<(u64, Vec<String>)> {
     let parse = |bundle| Cluster::of_bundle(bundle, NAME).map_err(|items| error_text(&items));
     let running = parse(&known.running.bundle)?;
-    let update = AnyUpdate::open(sealed, &running.keys, running.file_hash())?;
+    let update = AnyChangeSet::open(sealed, &running.keys, running.file_hash())?;
     let image = parse(update.bundle())?;
     let in_image = certificates(&image, &update);
     let mut replaced = Vec::new();
@@ -45,11 +45,11 @@ pub(super) fn by_image(known: &Known, sealed: Vec<u8>) -> Outcome<(u64, Vec<Stri
     }
     let mut changes = image.changes_on(&parse(&known.image.bundle)?, &running);
     // These differ from the running image too, so they undo nothing that was applied.
-    changes.retain(|change| change.takes != Takes::Images);
+    changes.retain(|change| change.takes != ChangeCost::Images);
     changes.sort_by_key(|change| !matches!(change.place.table, "admin" | "admin token"));
     for mut change in changes {
         // The nodes reboot anyway.
-        change.takes = Takes::Nothing;
+        change.takes = ChangeCost::Nothing;
         replaced.push(change.to_string());
     }
     // A proxy's files follow from settings that are listed already, and from the release.

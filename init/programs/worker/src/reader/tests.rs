@@ -170,7 +170,7 @@ fn long_words_are_cut_where_letters_end() {
         place: kodo_config::Place { table: "group", name: n.to_string(), keys: Vec::new() },
         was: Some("x".repeat(100)),
         becomes: Some("y".repeat(100)),
-        takes: kodo_config::Takes::Nothing,
+        takes: kodo_config::ChangeCost::Nothing,
     };
     let many: Vec<String> = (0..1000).map(|n| change(n).to_string()).collect();
     let lines = lines(&many);
@@ -209,16 +209,16 @@ fn an_update_is_kept_for_nodes_of_one_image() {
     assert_eq!(again.keeps.bundle, bundle);
     let as_an_operators = read(&known, kept.clone(), Source::Operator).unwrap_err().to_string();
     assert!(as_an_operators.contains("is not a cluster file"), "{as_an_operators}");
-    // An image of another file is newer than an update for the old image.
+    // An image of another file is newer than a change for the old image.
     for other in [running(&port("82"), "old"), running(&port("81"), "new")] {
         let known = node1(other, image());
         let why = read(&known, kept.clone(), Source::Peer).unwrap_err().to_string();
         assert!(why.contains("another image"), "{why}");
     }
-    // A recorded update has a lower number than the active one.
+    // A recorded change has a lower number than the active one.
     let mut newer = node1(image(), running(&FILE, "new+old"));
     newer.active.number = 2;
-    let update = Update {
+    let update = ChangeSet {
         number: Some(1),
         bundle: bundle.clone(),
         files: std::collections::BTreeMap::new(),
@@ -253,7 +253,7 @@ fn old_key_of_the_image_opens_only_the_own_disk() {
     for keys in ["old+new", "new+old", "new"] {
         let known = node1(running(&FILE, "old"), running(&FILE, keys));
         let (bundle, old) = gathered(&FILE, "old");
-        let update = Update::without_files(9, &bundle);
+        let update = ChangeSet::without_files(9, &bundle);
         let sealed = update.keep(&old.keys[0], known.active.image, [1; 12]).unwrap();
         assert!(read(&known, sealed.clone(), Source::Peer).is_err(), "{keys}");
         assert!(read(&known, sealed, Source::Disk).is_ok(), "{keys}");
@@ -268,8 +268,11 @@ fn new_files_of_a_service_come_along() {
     let known = node1(running(&text, "old"), running(&text, "old"));
     let (bundle, cluster) = gathered(&text, "old");
     let page = File { path: "index.html".to_owned(), mode: 0o644, content: vec![b'x'; 300 << 10] };
-    let update =
-        Update { number: Some(7), bundle, files: [("docs".to_owned(), vec![page.clone()])].into() };
+    let update = ChangeSet {
+        number: Some(7),
+        bundle,
+        files: [("docs".to_owned(), vec![page.clone()])].into(),
+    };
     let sealed = update.seal(&cluster.keys[0], &[cluster.file_hash()], [1; 12]);
     let made = read(&known, sealed.unwrap(), Source::Operator).unwrap();
     assert_eq!(made.read.changes, ["service docs: files differ (1 in all)"]);
@@ -277,12 +280,12 @@ fn new_files_of_a_service_come_along() {
     assert_eq!(made.read.active.files["docs"], digest);
     assert_eq!((made.read.active.number, made.read.active.file), (7, known.active.file));
     let [(Part::Files, files), (Part::Nodes, kept)] = &parts_of(&known, &made)[..] else {
-        panic!("files, and the update for other nodes");
+        panic!("files, and the change for other nodes");
     };
     let plan: Plan = kodo_processes::channel::decode(files).unwrap();
     assert_eq!((&*plan.services[0].service, plan.inline), ("docs", vec![page]));
     assert_eq!(
-        Update::kept(kept.clone(), &cluster.keys, known.active.image),
+        ChangeSet::kept(kept.clone(), &cluster.keys, known.active.image),
         Ok(update),
         "for earlier releases"
     );
@@ -309,7 +312,7 @@ fn planned(before: &str, after: &str) -> Plan {
     let known = node1(node(), node());
     let (bundle, cluster) = gathered(&text(after), "old");
     let listings = [("web".to_owned(), Listing::of(&[]))].into();
-    let manifest = AnyUpdate::Listed(Manifest {
+    let manifest = AnyChangeSet::Listed(Manifest {
         roots: Default::default(),
         history: Default::default(),
         number: 1,
@@ -360,7 +363,7 @@ fn image_comparison_names_applied_certificates_and_tokens() {
             key: Key([7; 32]),
             listings: listings(certificate),
         };
-        AnyUpdate::Listed(manifest).seal(&cluster.keys[0], &[running], [1; 12]).unwrap()
+        AnyChangeSet::Listed(manifest).seal(&cluster.keys[0], &[running], [1; 12]).unwrap()
     };
     let file = FILE.replace("port = 80", "port = 80\nfiles = \"site\"");
     let booted = node1(running(&file, "old"), running(&file, "old"));
@@ -421,7 +424,7 @@ fn deployed_root_stays_until_an_image_brings_another() {
         };
         read(
             &known,
-            AnyUpdate::Listed(manifest).seal(key, &[known.active.file], [1; 12]).unwrap(),
+            AnyChangeSet::Listed(manifest).seal(key, &[known.active.file], [1; 12]).unwrap(),
             Source::Operator,
         )
     };
@@ -434,7 +437,7 @@ fn deployed_root_stays_until_an_image_brings_another() {
         deployed.read.changes,
         ["service web: root file system: changed (the service restarts)"]
     );
-    // An update without roots, as an older command sends it too.
+    // A change without roots, as an older command sends it too.
     let later =
         apply(deployed.keeps, &text.replace("port = 80", "pids = 99"), Default::default()).unwrap();
     assert!(
@@ -465,7 +468,7 @@ impl Deployed {
         [("web".to_owned(), Listing::of(&[file]))].into()
     }
 
-    /// Boots an image, and reads the update that the node has stored.
+    /// Boots an image, and reads the change that the node has stored.
     fn boot((container, files): (&str, &str), stored: Option<&[u8]>) -> Deployed {
         let text = &Deployed::text("");
         let listings = Deployed::listings(files);
@@ -483,7 +486,7 @@ impl Deployed {
         node
     }
 
-    /// Activates an update, and returns it as the node stores it and sends it to others.
+    /// Activates a change, and returns it as the node stores it and sends it to others.
     fn take(&mut self, sealed: Vec<u8>, source: Source) -> Result<[Vec<u8>; 2], String> {
         let made = read(&self.0, sealed, source).map_err(|why| why.to_string())?;
         let keys = &self.0.image.config.engine.keys;
@@ -505,7 +508,7 @@ impl Deployed {
             history: Default::default(),
         };
         let key = &gathered(text, "old").1.keys[0];
-        AnyUpdate::Listed(manifest).seal(key, &[self.0.active.file], [1; 12]).unwrap()
+        AnyChangeSet::Listed(manifest).seal(key, &[self.0.active.file], [1; 12]).unwrap()
     }
 
     fn deploy(&mut self, version: (&str, &str)) -> [Vec<u8>; 2] {

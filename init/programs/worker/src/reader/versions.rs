@@ -1,7 +1,7 @@
 //! Chooses the root of each service, and names the directory of its version.
 //!
 //! An operator sends only the roots that change. The node adds the roots of earlier deploys, so the
-//! update that it stores and passes on is complete.
+//! change that it stores and passes on is complete.
 
 use std::collections::BTreeMap;
 
@@ -11,7 +11,7 @@ use kodo_config::start::Start;
 use kodo_processes::reader::Source;
 use kodo_sealed::files::{Digests, Entry, digest};
 use kodo_sealed::history::describe;
-use kodo_sealed::manifest::AnyUpdate;
+use kodo_sealed::manifest::AnyChangeSet;
 use kodo_sealed::root::{Root, Roots};
 use serde::{Deserialize, Serialize};
 
@@ -40,20 +40,20 @@ impl Versions {
         }
     }
 
-    /// Returns the versions that apply after `update`. Also rewrites the update's manifest to list
+    /// Returns the versions that apply after `update`. Also rewrites the change's manifest to list
     /// every root that replaces a root of the `image`.
     pub(super) fn after(
         &self,
         image: &Versions,
-        (update, source): (&mut AnyUpdate, Source),
+        (update, source): (&mut AnyChangeSet, Source),
         (old, cluster): (&Cluster, &Cluster),
         files: &Digests,
     ) -> Result<Versions, String> {
         let (mut sent, history) = match update {
-            AnyUpdate::Listed(manifest) => {
+            AnyChangeSet::Listed(manifest) => {
                 (std::mem::take(&mut manifest.roots), manifest.history.services.clone())
             }
-            AnyUpdate::Inline(_) => Default::default(),
+            AnyChangeSet::Inline(_) => Default::default(),
         };
         let mut roots = Roots::new();
         let mut replaced = Vec::new();
@@ -103,7 +103,7 @@ impl Versions {
                 }
             };
             if root.replaces.is_some() {
-                let AnyUpdate::Listed(manifest) = update else { return Err(refusal()) };
+                let AnyChangeSet::Listed(manifest) = update else { return Err(refusal()) };
                 manifest.roots.insert(name.clone(), root.clone());
             }
             roots.insert(name.clone(), root);

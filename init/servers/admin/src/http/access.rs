@@ -11,7 +11,7 @@ use sha2::{Digest as _, Sha256};
 use tokio::time::sleep;
 
 use crate::app::App;
-use crate::events::Nuisance;
+use crate::events::ClientFault;
 use crate::http::gate::{Peer, Transport};
 use crate::http::reply::Failure;
 use crate::http::{auth, content_length, members};
@@ -108,7 +108,7 @@ async fn identify(app: &App, parts: &Parts, tokens: &[Token]) -> Result<Token, F
         ));
     };
     let Some(token) = auth::identify(tokens, presented) else {
-        app.events.happened(Nuisance::WrongToken, peer.address);
+        app.events.happened(ClientFault::WrongToken, peer.address);
         sleep(limits::WRONG_TOKEN).await;
         return Err(Failure::new(
             ErrorCode::Unauthorized,

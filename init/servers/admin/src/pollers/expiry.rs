@@ -17,7 +17,7 @@ pub(crate) async fn watch(app: Arc<App>) {
     let mut logged = BTreeMap::new();
     while app.config().boot != 0 {
         sleep(limits::EXPIRY).await;
-        let applied = app.node.told().active.as_ref().and_then(|active| active.applied.clone());
+        let applied = app.node.facts().active.as_ref().and_then(|active| active.applied.clone());
         let mut due = applied.unwrap_or_default().certificates;
         let own = app.tls().and_then(|tls| tls.validity.due());
         due.extend(own.map(|days| (API_CERTIFICATE.to_owned(), days)));

@@ -9,6 +9,7 @@ use tokio::time::{Instant, sleep};
 use crate::app::App;
 use crate::clock::{now_ms, uptime_ms};
 use crate::lock::lock;
+use crate::stores::output::Scope;
 use crate::{AdminConfig, limits};
 
 /// The first bytes of the services' output, which gets the room after the events.
@@ -63,7 +64,7 @@ pub(crate) async fn collect(app: Arc<App>) {
         if stored.is_some_and(is_due) {
             let mut bytes = lock(&app.journal).encode(cluster);
             let room = JOURNAL - bytes.len() - 2 * OUTPUT_FORMAT.len();
-            let lines = lock(&app.node.output).copy(node, (0, 0), true, room).kept;
+            let lines = lock(&app.node.output).copy(node, (0, 0), Scope::WithKept, room).kept;
             bytes.extend(postcard::to_allocvec(&(OUTPUT_FORMAT, lines)).unwrap_or_default());
             app.node.store(&bytes).await;
             stored = Some(((events, output), Instant::now()));

@@ -16,7 +16,7 @@ use crate::lock::lock;
 
 const PAUSE: Duration = Duration::from_secs(5);
 /// How long to wait for evidence before the cause is logged as unknown.
-const PATIENCE: Duration = Duration::from_secs(20);
+const TIMEOUT: Duration = Duration::from_secs(20);
 /// How long to look for any sign of a previous boot.
 const SEARCH: Duration = Duration::from_secs(120);
 const UNKNOWN: &str =
@@ -45,8 +45,8 @@ pub(crate) async fn explain(app: Arc<App>) {
             find(&events, &journal.own().node, &journal.own().boot)
         };
         match finding {
-            Finding::Settled if began.elapsed() >= PATIENCE => return,
-            Finding::Unplanned(cause) if cause.is_some() || began.elapsed() >= PATIENCE => {
+            Finding::Settled if began.elapsed() >= TIMEOUT => return,
+            Finding::Unplanned(cause) if cause.is_some() || began.elapsed() >= TIMEOUT => {
                 let mut text = format!("unplanned reboot: {}", cause.as_deref().unwrap_or(UNKNOWN));
                 text.truncate(text.floor_char_boundary(kodo_node::limits::LOG_TEXT));
                 return app

@@ -1,6 +1,6 @@
-//! Polls the other nodes for their active configuration, and fetches updates that this node missed.
+//! Polls the other nodes for their active configuration, and fetches changes that this node missed.
 //!
-//! Updates are sealed: this child passes them on unread, and PID 1 alone decides on them.
+//! Changes are sealed: this child passes them on unread, and PID 1 alone decides on them.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -13,7 +13,7 @@ use crate::app::App;
 use crate::http::members::request;
 use crate::{AdminConfig, Name, limits};
 
-/// Polls the other nodes for ever, and passes missed updates on to PID 1.
+/// Polls the other nodes for ever, and passes missed changes on to PID 1.
 pub(crate) async fn listen(app: Arc<App>) {
     let config = app.config();
     let AdminConfig { others, port, .. } = &*config;
@@ -42,26 +42,26 @@ pub(crate) async fn listen(app: Arc<App>) {
                     .filter(|report| is_release(&report.release))
             };
             let missed = |PeerReport { active: theirs, .. }: &PeerReport| {
-                let ours = &node.told().active;
+                let ours = &node.facts().active;
                 ours.as_ref().is_some_and(|ours| ours.misses(theirs))
                     && refused.as_ref() != Some(theirs)
             };
             let mut theirs = active().await;
             if !fresh && theirs.as_ref().is_some_and(missed) {
-                // While an operator's update spreads, the nodes switch to it one after the other.
+                // While an operator's change spreads, the nodes switch to it one after the other.
                 sleep(limits::SPREADING).await;
                 theirs = active().await;
             }
             if let Some(theirs) = theirs.as_ref().filter(|theirs| missed(theirs))
                 && let Some(update) =
-                    ask(api::ACTIVE_UPDATE, limits::UPDATE_TIMEOUT, limits::FILE).await
+                    ask(api::ACTIVE_CHANGE, limits::CHANGE_TIMEOUT, limits::FILE).await
                 && let Some(FileRefused::Wrong(_)) = hand_over(&app, name, &update).await
             {
                 refused = Some(theirs.active.clone());
             }
             match theirs {
                 Some(theirs) => {
-                    let ours = node.told().active.clone();
+                    let ours = node.facts().active.clone();
                     heard.all().insert(name.clone(), (ours, theirs))
                 }
                 None => heard.all().remove(name),
@@ -72,7 +72,7 @@ pub(crate) async fn listen(app: Arc<App>) {
     }
 }
 
-/// Passes an update from the node `from` to PID 1, and retries while PID 1 is busy, as it is while
+/// Passes a change from the node `from` to PID 1, and retries while PID 1 is busy, as it is while
 /// it reads its own disk. Returns PID 1's refusal; `None` if it accepted or did not answer.
 async fn hand_over(app: &App, from: &Name, update: &[u8]) -> Option<FileRefused> {
     loop {

@@ -51,10 +51,11 @@ pub(crate) async fn watch(app: Arc<App>) {
         sleep(limits::USAGE).await;
         let config = app.config();
         let mut all: Vec<Limit> = {
-            let told = app.node.told();
-            told.limits
+            let facts = app.node.facts();
+            facts
+                .limits
                 .iter()
-                .chain(&told.balancing.entries)
+                .chain(&facts.balancing.entries)
                 .cloned()
                 .chain(kernel_table_limits())
                 .collect()

@@ -118,7 +118,7 @@ fn connections_task(
         Network::read(text).map(|network| network.0).ok_or_else(wrong)
     });
     let protocol = protocol.as_deref().map(protocol_number).transpose().map_err(bad_request)?;
-    let has_filter = app.node.told().filter.summary.is_some();
+    let has_filter = app.node.facts().filter.summary.is_some();
     let mut kinds = vec![ConnectionKind::Socket, ConnectionKind::Balanced];
     kinds.extend(has_filter.then_some(ConnectionKind::Flow));
     kinds.retain(|other| kind.is_none_or(|kind| kind == *other));
@@ -139,7 +139,7 @@ async fn connections(
 ) -> Result<Response, Failure> {
     let task = connections_task(&reader.app, &selection)?;
     let entries =
-        reader.app.node.told().balancing.entries.as_ref().map_or(0, |entries| entries.used);
+        reader.app.node.facts().balancing.entries.as_ref().map_or(0, |entries| entries.used);
     // The kernel lists a large table too slowly, so the balancer helper lists its copy instead.
     if entries > limits::KERNEL_LIST
         && task.kinds.contains(&ConnectionKind::Balanced)

@@ -61,8 +61,8 @@ pub(crate) async fn fetch_missing(app: Arc<App>) {
 /// Passes messages back and forth until nothing is missing, or one side fails.
 async fn fetch_from(app: &App, peer: SocketAddr) -> Option<()> {
     let is_missing = || {
-        let told = app.node.told();
-        let applied = told.active.as_ref().and_then(|active| active.applied.as_ref());
+        let facts = app.node.facts();
+        let applied = facts.active.as_ref().and_then(|active| active.applied.as_ref());
         applied.is_some_and(|applied| applied.install == Install::Missing)
     };
     // An empty message asks this node what it lacks.
@@ -70,7 +70,7 @@ async fn fetch_from(app: &App, peer: SocketAddr) -> Option<()> {
     while is_missing() {
         let wanted = app.node.transfer(ToNode::Transfer, &content).await.ok()?.ok()?;
         let answer = members::request(app, peer, api::FILES, Some(wanted), limits::FILE);
-        content = timeout(limits::UPDATE_TIMEOUT, answer).await.ok()??;
+        content = timeout(limits::CHANGE_TIMEOUT, answer).await.ok()??;
     }
     Some(())
 }

@@ -23,12 +23,12 @@ pub(crate) async fn show(_: Operator, State(app): State<Arc<App>>) -> Result<Jso
     for (link, index) in net.links.iter_mut().zip(indices) {
         link.queues = lock(&app.node.queues).get(&index).cloned();
     }
-    Ok(Json(Net { bgp: app.node.told().bgp.clone(), ..net }))
+    Ok(Json(Net { bgp: app.node.facts().bgp.clone(), ..net }))
 }
 
 /// Handles the request for the packet filter's state, and adds the newest dropped packets.
 pub(crate) async fn filter(_: Operator, State(app): State<Arc<App>>) -> Json<kodo_api::Filter> {
-    let mut filter = (*app.node.told().filter).clone();
+    let mut filter = (*app.node.facts().filter).clone();
     let drops = lock(&app.node.drops).clone();
     // The drops are worth showing while a NIC resets, too.
     let ports =

@@ -51,7 +51,7 @@ impl Disks {
         failing.chain(self.all.iter().filter_map(|disk| self.duplicate(disk)))
     }
 
-    /// A partition with other data is no fault, because a volume passes it over.
+    /// A partition with other data is not a fault, because a volume passes it over.
     fn duplicate(&self, disk: &NodeDisk) -> Option<Fault> {
         let found = disk.partitions.iter().find(|partition| {
             matches!(partition.content, DiskContent::Replica | DiskContent::Blank)

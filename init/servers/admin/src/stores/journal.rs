@@ -75,6 +75,15 @@ pub(crate) struct Journal {
     pub(crate) failovers: BTreeMap<String, u64>,
 }
 
+/// The clock by which a run has its time.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Clock {
+    /// This node's present clock.
+    Present,
+    /// The clock of an earlier boot.
+    Stored,
+}
+
 impl Journal {
     pub(crate) fn new(config: &AdminConfig) -> Journal {
         let own =
@@ -125,16 +134,16 @@ impl Journal {
                 text: plain.text,
             });
         }
-        self.merge(run, true);
+        self.merge(run, Clock::Present);
     }
 
-    /// Adds the events of a run that are new. `measured`: its time is by this node's present clock.
-    pub(crate) fn merge(&mut self, new: Run, measured: bool) {
+    /// Adds the events of a run that are new.
+    pub(crate) fn merge(&mut self, new: Run, clock: Clock) {
         let known =
             self.runs.iter().position(|run| (&run.node, &run.boot) == (&new.node, &new.boot));
         let at = known.unwrap_or(self.runs.len());
         if known.is_none() {
-            self.runs.push(Run { follows_clock: measured, ..new.part(|_| false) });
+            self.runs.push(Run { follows_clock: clock == Clock::Present, ..new.part(|_| false) });
         }
         let run = &mut self.runs[at];
         for event in new.events {
@@ -218,7 +227,7 @@ impl Journal {
                 event.kind = EventKind::Other;
             }
         }
-        runs.into_iter().for_each(|run| self.merge(run, false));
+        runs.into_iter().for_each(|run| self.merge(run, Clock::Stored));
         Some(rest)
     }
 }

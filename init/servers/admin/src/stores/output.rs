@@ -47,6 +47,14 @@ fn newest(mut lines: Vec<KeptLine>, mut bytes: usize) -> Vec<KeptLine> {
     ranked.into_iter().map(|(_, kept)| kept).take_while(fits).collect()
 }
 
+/// Which lines a node passes on.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Scope {
+    /// Also the lines that it keeps of earlier boots and other nodes.
+    WithKept,
+    Own,
+}
+
 impl Outputs {
     pub(crate) fn new(kernel: Option<OwnedFd>) -> Outputs {
         let run = kodo_sys::machine::random().map_or(0, u32::from_le_bytes);
@@ -84,17 +92,20 @@ impl Outputs {
     }
 
     /// What another node or the state partition is to keep, in at most `bytes`: the lines of this
-    /// `node` that follow a run's line `after`, and with `past` also the kept lines.
+    /// `node` that follow a run's line `after`.
     pub(crate) fn copy(
         &self,
         node: &str,
         (run, after): (u32, u64),
-        past: bool,
+        scope: Scope,
         bytes: usize,
     ) -> Output {
         let own = self.lines(None, if run == self.run { after } else { 0 }).into_iter();
         let own = own.map(|line| KeptLine { node: node.to_owned(), run: self.run, line });
-        let kept = newest(own.chain(self.kept().filter(|_| past).cloned()).collect(), bytes);
+        let kept = newest(
+            own.chain(self.kept().filter(|_| scope == Scope::WithKept).cloned()).collect(),
+            bytes,
+        );
         Output { lines: Vec::new(), next: self.next, run: self.run, kept }
     }
 
@@ -174,14 +185,14 @@ mod tests {
         let mut known = (0, 0);
         for _ in 0..20 {
             (0..400).for_each(|_| active.add("chatty", &"x".repeat(100)));
-            let copy = active.copy("node1", known, false, limits::REPORT_OUTPUT);
+            let copy = active.copy("node1", known, Scope::Own, limits::REPORT_OUTPUT);
             known = (copy.run, copy.next);
             standby.keep(copy.kept);
         }
         assert!(standby.kept().count() < 4_000);
         let mut rebooted = Outputs::new(None);
         for _ in 0..2 {
-            rebooted.keep(standby.copy("node2", (0, 0), true, 1_000).kept);
+            rebooted.keep(standby.copy("node2", (0, 0), Scope::WithKept, 1_000).kept);
         }
         let errors = rebooted.kept().filter(|kept| kept.line.service == "wiki");
         let errors: Vec<_> = errors.map(|kept| (&*kept.node, &*kept.line.text)).collect();

@@ -11,9 +11,9 @@ use crate::Name;
 /// For each other node that answers: this node's active configuration when it asked, and the other
 /// node's report.
 #[derive(Debug, Default)]
-pub(crate) struct Heard(Mutex<BTreeMap<Name, (Option<ActiveConfiguration>, PeerReport)>>);
+pub(crate) struct PeerStates(Mutex<BTreeMap<Name, (Option<ActiveConfiguration>, PeerReport)>>);
 
-impl Heard {
+impl PeerStates {
     pub(crate) fn all(
         &self,
     ) -> MutexGuard<'_, BTreeMap<Name, (Option<ActiveConfiguration>, PeerReport)>> {
@@ -41,7 +41,7 @@ impl Heard {
                 Some((_, (_, report))) => report.active.versions.clone(),
                 None => BTreeMap::new(),
             };
-            // An older answer does not account for an update applied since.
+            // An older answer does not account for a change applied since.
             if let Some((_, (Some(ours), PeerReport { active: theirs, .. }))) = theirs
                 && *ours == active
                 && theirs.file == active.file

@@ -1,4 +1,4 @@
-//! An admin child on loopback, with a PID 1 that the tests provide.
+//! An admin process on loopback, with a PID 1 that the tests provide.
 
 use std::io::{Read, Write};
 use std::net::{IpAddr, Ipv4Addr, SocketAddr, TcpStream};
@@ -23,7 +23,7 @@ pub(crate) const PORT: u16 = 5580;
 pub(crate) const VIEWER: &str = "a viewer's token";
 pub(crate) const SECRET: &str = "a token of the tests";
 
-/// An admin child on a loopback address of its own.
+/// An admin process on a loopback address of its own.
 pub(crate) struct Child {
     pub(crate) address: SocketAddr,
     /// Requests that PID 1 received.

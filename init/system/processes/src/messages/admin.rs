@@ -1,4 +1,4 @@
-//! The messages between PID 1 and the admin child. [`crate::channel`] encodes them.
+//! The messages between PID 1 and the admin process. [`crate::channel`] encodes them.
 
 use std::collections::BTreeMap;
 
@@ -9,7 +9,7 @@ use kodo_node::io::{Reply, Request, Token};
 use kodo_node::status::Name;
 use serde::{Deserialize, Serialize};
 
-/// From the admin child to PID 1: a request of an operator or of another node.
+/// From the admin process to PID 1: a request of an operator or of another node.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[expect(clippy::large_enum_variant, reason = "PID 1 reads a message without allocating")]
 pub enum ToNode {
@@ -71,13 +71,13 @@ pub enum ToNode {
     },
     /// Store the cluster's keys in this machine.
     Enrol(Token),
-    /// An order for a volume.
+    /// A command for a volume.
     Volume {
         /// Returned with the answer.
         token: Token,
         /// Name of the operator, for the log.
         operator: Name,
-        /// The order.
+        /// The command.
         order: VolumeOrder,
     },
     /// A sealed request of an export or import, in memory as for [`ToNode::Transfer`].
@@ -130,8 +130,8 @@ pub enum ImageStep {
     },
 }
 
-/// From PID 1 to the admin child: answers to the [`ToNode`] with the same token, and news about the
-/// node. The svc and balancer helpers send their own news.
+/// From PID 1 to the admin process: answers to the [`ToNode`] with the same token, and news about
+/// the node. The svc and balancer helpers send their own news.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub enum FromNode {
     /// The node's answer to a request.

@@ -1,4 +1,4 @@
-//! The settings of the admin child. PID 1 sends new ones when the cluster file changes.
+//! The settings of the admin process. PID 1 sends new ones when the cluster file changes.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -9,7 +9,7 @@ use kodo_node::status::Name;
 use kodo_settings::admin::TlsMode;
 use serde::{Deserialize, Serialize};
 
-/// Configuration of the admin child.
+/// Configuration of the admin process.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct AdminConfig {
     /// Version and build of kodo on this node.

@@ -3,7 +3,7 @@
 use kodo_engine::NodeId;
 use serde::{Deserialize, Serialize};
 
-/// To the fence child.
+/// To the fence process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ToFence {
     /// All nodes by their ids. Comes first, and again when the cluster file changes.
@@ -25,7 +25,7 @@ pub struct FencedNode {
 /// Bytes of the text in a [`FromFence`]: a sentence about each of a node's controllers.
 pub const FENCE_TEXT: usize = 512;
 
-/// From the fence child.
+/// From the fence process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FromFence {
     /// To `Off`: the node is off for certain, or why that is not known.

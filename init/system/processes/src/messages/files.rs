@@ -19,7 +19,7 @@ pub enum ToFiles {
     Activate {
         /// Returned in reports.
         serial: u64,
-        /// The device from which the update was read, if it was.
+        /// The device from which the change was read, if it was.
         stored_on: Option<String>,
     },
     /// The device of the state partition, or `None` when it is gone.
@@ -31,7 +31,7 @@ pub enum ToFiles {
     Apply(Token, ServiceId),
     /// A service of the offer with this number has passed its trial.
     Passed(u64, ServiceId, Passed),
-    /// Install the files of the active update again, because the trial of the offer with this
+    /// Install the files of the active change again, because the trial of the offer with this
     /// number has ended: with this failure, or none. Answered by `Applied`.
     Undo(Token, u64, Option<String>),
     /// No restart is under way, and the services use only the roots with these paths.
@@ -41,9 +41,9 @@ pub enum ToFiles {
 /// How a service has passed its trial.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Passed {
-    /// Its check command has accepted the update.
+    /// Its check command has accepted the change.
     pub checked: bool,
-    /// It has run with the update.
+    /// It has run with the change.
     pub probed: bool,
     /// What the check command has printed for the operator.
     pub notes: Vec<String>,

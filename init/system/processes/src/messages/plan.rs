@@ -28,7 +28,7 @@ pub struct Plan {
     pub crossover: Option<Port>,
     /// Serial lines, by [`Line`](kodo_node::io::Line).
     pub lines: Vec<LineSetup>,
-    /// The partition that keeps operators' orders, if any.
+    /// The partition that keeps operators' commands, if any.
     pub state_partition: Option<String>,
     /// The cluster file does not name that partition, so it may be missing.
     pub state_is_optional: bool,
@@ -59,7 +59,7 @@ pub struct Duties {
     pub services: Vec<Option<ServiceSetup>>,
     /// The ports of kodo and of each service, which other services may not use.
     pub restrictions: kodo_sys::port_guard::Restrictions,
-    /// Setup of the admin child. `None` if the file has no API.
+    /// Setup of the admin process. `None` if the file has no API.
     pub admin: Option<AdminConfig>,
     /// The encoded first message of each process whose settings do not concern PID 1.
     pub settings: BTreeMap<Process, Vec<u8>>,

@@ -1,4 +1,4 @@
-//! The messages between PID 1 and the probe child. [`crate::channel`] encodes them.
+//! The messages between PID 1 and the probe process. [`crate::channel`] encodes them.
 
 use std::time::Duration;
 
@@ -6,7 +6,7 @@ use kodo_node::io::{ProbeError, ServiceId, Token};
 use kodo_settings::service::ProbeKind;
 use serde::{Deserialize, Serialize};
 
-/// From PID 1 to the probe child.
+/// From PID 1 to the probe process.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum ToProbe {
     /// The probes of all services. Comes first, and again when the cluster file changes.
@@ -37,7 +37,7 @@ pub struct Routes {
     pub unchecked: bool,
 }
 
-/// From the probe child to PID 1.
+/// From the probe process to PID 1.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum FromProbe {
     /// The answer to [`ToProbe::Ask`].
@@ -63,7 +63,7 @@ pub enum FromProbe {
 pub struct ProbeResult {
     /// From the request.
     pub token: Token,
-    /// The promotion score of a service that is well, or the reason why it is not.
+    /// The promotion score of a service that is healthy, or the reason why it is not.
     pub result: Result<i16, ProbeError>,
 }
 

@@ -70,7 +70,7 @@ pub enum FromProxy {
 
 /// All that the acme process wants of the helper. It sends this whenever it changes.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
-pub struct Wish {
+pub struct Desired {
     /// Its sealed state, to be stored. Empty if it has none.
     pub state: Vec<u8>,
     pub thumbprint: String,

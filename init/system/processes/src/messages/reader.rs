@@ -18,11 +18,11 @@ pub enum ToReader {
         /// The name of the sender.
         by: String,
     },
-    /// The sealed update to read.
-    Update(Source),
+    /// The sealed change to read.
+    ChangeSet(Source),
 }
 
-/// Where an update comes from, which decides the keys that may open it.
+/// Where a change comes from, which decides the keys that may open it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Source {
     Operator,
@@ -34,12 +34,12 @@ pub enum Source {
     Peer,
 }
 
-/// Further results of reading an update, each in memory of its own.
+/// Further results of reading a change, each in memory of its own.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub enum Part {
-    /// The sealed update for other nodes.
+    /// The sealed change for other nodes.
     Nodes,
-    /// The plan for the files helper, if the update concerns it.
+    /// The plan for the files helper, if the change concerns it.
     Files,
 }
 
@@ -48,7 +48,7 @@ pub enum Part {
 pub enum FromReader {
     /// One part of the result. Comes before `Read`.
     Part(Part),
-    /// The update was refused, and why.
+    /// The change was refused, and why.
     Refused(String),
     /// The hash of an image's cluster file, and the applied settings that the image would replace.
     Compared(u64, Vec<String>),

@@ -6,7 +6,7 @@ use std::time::Duration;
 use kodo_api::{ArchiveStep, VolumeAction};
 use kodo_engine::{Key, NodeId, NodeSet};
 use kodo_node::fact::Class;
-use kodo_node::io::{ActError, Action, CopyStatus, Line, Token, VolumeFacts, VolumeId};
+use kodo_node::io::{ActError, Action, Line, ReplicaStatus, Token, VolumeFacts, VolumeId};
 use kodo_node::status::Name;
 use kodo_settings::volume::{BootDisk, Partition};
 use serde::{Deserialize, Serialize};
@@ -20,12 +20,12 @@ pub enum ToVolume {
     Secrets(Secrets),
     /// Mount or unmount a volume. Answered by `Done`.
     Act(Token, Action),
-    /// Carry out an operator's order. Answered by `Obeyed`.
-    Obey(Token, VolumeId, VolumeAction),
-    /// Answer the question with this number: the copy here may write alone.
+    /// Carry out an operator's command. Answered by `CommandDone`.
+    OperatorCommand(Token, VolumeId, VolumeAction),
+    /// Answer the question with this number: the replica here may write alone.
     GoAlone(VolumeId, u32),
-    /// A request of an export or import, sealed in the attached memory. Answered by `Obeyed`, and
-    /// in that memory.
+    /// A request of an export or import, sealed in the attached memory. Answered by `CommandDone`,
+    /// and in that memory.
     Archive(VolumeId, Relayed),
     /// Store the record of the job with this title on the volume.
     Job(VolumeId, String, crate::svc::JobRecord),
@@ -113,7 +113,7 @@ pub struct MirrorSetup {
     pub fallback: Option<(String, IpAddr)>,
     /// Whether this node does what only one of the two may do.
     pub first: bool,
-    /// Days between two comparisons of the copies; `None` for never.
+    /// Days between two comparisons of the replicas; `None` for never.
     pub compare: Option<u32>,
     /// A disk that does not answer for this long has failed.
     pub disk_timeout: Duration,
@@ -154,15 +154,15 @@ pub struct HeartbeatSetup {
 
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub enum FromVolume {
-    /// The copy here has this state. If it asks, the number is that of its newest question.
-    Copy(VolumeId, CopyStatus, u32),
+    /// The replica here has this state. If it asks, the number is that of its newest question.
+    Copy(VolumeId, ReplicaStatus, u32),
     Facts(VolumeId, VolumeFacts),
     /// To `Act`.
     Done(Token, Result<(), ActError>),
     /// Stop the volume's services and keep them down, or start them again.
     Hold(VolumeId, bool),
-    /// To `Obey` and `Archive`: done or begun, or why not.
-    Obeyed(Token, Result<(), String>),
+    /// To `OperatorCommand` and `Archive`: done or begun, or why not.
+    CommandDone(Token, Result<(), String>),
     /// The disk carries heartbeats. Attached is a stream that works like a serial line.
     Line(Line),
     /// A lasting problem of the volume with this name begins, or with `None` ends.

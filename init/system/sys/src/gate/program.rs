@@ -137,8 +137,16 @@ struct Ends {
     drop: Label,
 }
 
-/// Assembles the gate's program for one direction. With `peerings`, it also gates BGP and BFD.
-pub(super) fn program(hook: Hook, tables: Tables<'_>, peerings: bool) -> Vec<Instruction> {
+/// What the gate controls.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Scope {
+    /// Also BGP and BFD.
+    WithPeerings,
+    Vips,
+}
+
+/// Assembles the gate's program for one direction.
+pub(super) fn program(hook: Hook, tables: Tables<'_>, scope: Scope) -> Vec<Instruction> {
     // The offsets of the destination or the source address.
     let (in_ipv4, in_ipv6): (i16, _) = match hook {
         Hook::Ingress => (16, 24),
@@ -194,7 +202,7 @@ pub(super) fn program(hook: Hook, tables: Tables<'_>, peerings: bool) -> Vec<Ins
     code.place(ipv4);
     read(&mut code, in_ipv4.into(), 4, ADDRESS_IPV4, pass);
     code.place(addressed);
-    if peerings {
+    if scope == Scope::WithPeerings {
         raise_bfd_port(&mut code, &TCP_IPV4);
         drop_peerings(&mut code, tables, &TCP_IPV4, drop);
     }
@@ -205,13 +213,13 @@ pub(super) fn program(hook: Hook, tables: Tables<'_>, peerings: bool) -> Vec<Ins
     field(&mut code, 0, Size::Byte, pass);
     code.load(R8, Size::Byte, R10, FIELD);
     code.go_if(R8, When::NotEqual, 0x45, plain);
-    speak(&mut code, hook, &TCP_IPV4, plain, ends);
+    decide_tcp(&mut code, hook, &TCP_IPV4, plain, ends);
     code.place(plain);
     drop_if_closed(&mut code, drop);
     code.go(pass);
 
     code.place(ipv6);
-    if peerings {
+    if scope == Scope::WithPeerings {
         raise_bfd_port(&mut code, &TCP_IPV6);
         drop_peerings(&mut code, tables, &TCP_IPV6, drop);
     }
@@ -220,7 +228,7 @@ pub(super) fn program(hook: Hook, tables: Tables<'_>, peerings: bool) -> Vec<Ins
     let discovery = code.label();
     find(&mut code, tables, discovery);
     go_if_alone(&mut code, plain);
-    speak(&mut code, hook, &TCP_IPV6, plain, ends);
+    decide_tcp(&mut code, hook, &TCP_IPV6, plain, ends);
     code.place(plain);
     if hook == Hook::Egress {
         // Neighbour discovery for a VIP may have other addresses in its IPv6 header.
@@ -282,7 +290,7 @@ fn field(code: &mut Code, offset: i32, size: Size, short: Label) {
 
 /// Emits the same lookup as [`find`] for the IPv4 address on the stack. It tries the [`shortcut`]
 /// table first, and the hash table only if that cannot decide.
-fn find_ipv4(code: &mut Code, tables: Tables<'_>, stranger: Label) {
+fn find_ipv4(code: &mut Code, tables: Tables<'_>, foreign: Label) {
     let hashed = code.label();
     let found = code.label();
     // The address's last byte is the key. The entry tells whether no VIP, one, or several end with
@@ -295,14 +303,14 @@ fn find_ipv4(code: &mut Code, tables: Tables<'_>, stranger: Label) {
     code.call(Function::MapLookup);
     code.go_if(R0, When::Equal, 0, hashed);
     code.load(R1, Size::Byte, R0, shortcut::KIND);
-    code.go_if(R1, When::Equal, shortcut::NONE.into(), stranger);
+    code.go_if(R1, When::Equal, shortcut::NONE.into(), foreign);
     code.go_if(R1, When::NotEqual, shortcut::ONE.into(), hashed);
     code.load(R1, Size::Word, R0, 0);
     code.load(R2, Size::Word, R10, ADDRESS_IPV4);
-    code.go_if_register(R1, When::NotEqual, R2, stranger);
+    code.go_if_register(R1, When::NotEqual, R2, foreign);
     code.load(R1, Size::Byte, R0, shortcut::SLOT);
     code.store(Size::Word, R10, SLOT, R1);
-    find_slot(code, tables, stranger);
+    find_slot(code, tables, foreign);
     code.go(found);
 
     // The hash table has it as ::ffff:a.b.c.d.
@@ -310,21 +318,21 @@ fn find_ipv4(code: &mut Code, tables: Tables<'_>, stranger: Label) {
     code.store_value(Size::Double, R10, ADDRESS, 0);
     code.store_value(Size::Half, R10, ADDRESS + 8, 0);
     code.store_value(Size::Half, R10, ADDRESS + 10, -1);
-    find(code, tables, stranger);
+    find(code, tables, foreign);
     code.place(found);
 }
 
 /// Looks up the address on the stack. R9 = its slot, and the time is on the stack.
 /// Jumps to `stranger` if the address is not a VIP.
-fn find(code: &mut Code, tables: Tables<'_>, stranger: Label) {
+fn find(code: &mut Code, tables: Tables<'_>, foreign: Label) {
     code.map(R1, tables.addresses.as_raw_fd());
     code.copy(R2, R10);
     code.add(R2, i32::from(ADDRESS));
     code.call(Function::MapLookup);
-    code.go_if(R0, When::Equal, 0, stranger);
+    code.go_if(R0, When::Equal, 0, foreign);
     code.load(R1, Size::Word, R0, 0);
     code.store(Size::Word, R10, SLOT, R1);
-    find_slot(code, tables, stranger);
+    find_slot(code, tables, foreign);
 }
 
 /// Emits code that moves the source port of the node's own BFD packets to 49152 or above (RFC 5881,
@@ -402,12 +410,12 @@ fn drop_peerings(code: &mut Code, tables: Tables<'_>, header: &Tcp, drop: Label)
 
 /// Emits the lookup of the slot whose number is on the stack, with a jump to `stranger` if there is
 /// none. Afterwards R9 points to the slot, and the current time is in R0 and on the stack.
-fn find_slot(code: &mut Code, tables: Tables<'_>, stranger: Label) {
+fn find_slot(code: &mut Code, tables: Tables<'_>, foreign: Label) {
     code.map(R1, tables.slots.as_raw_fd());
     code.copy(R2, R10);
     code.add(R2, i32::from(SLOT));
     code.call(Function::MapLookup);
-    code.go_if(R0, When::Equal, 0, stranger);
+    code.go_if(R0, When::Equal, 0, foreign);
     code.copy(R9, R0);
     code.call(Function::BootTime);
     code.store(Size::Double, R10, NOW, R0);
@@ -454,7 +462,7 @@ fn go_if_syn(code: &mut Code, tcp: &Tcp, to: Label, ends: Ends) {
 }
 
 /// Decides on TCP from or to the VIP in R9. Jumps to `plain` for all other frames.
-fn speak(code: &mut Code, hook: Hook, tcp: &Tcp, plain: Label, ends: Ends) {
+fn decide_tcp(code: &mut Code, hook: Hook, tcp: &Tcp, plain: Label, ends: Ends) {
     field(code, tcp.protocol, Size::Byte, ends.pass);
     code.load(R8, Size::Byte, R10, FIELD);
     code.go_if(R8, When::NotEqual, TCP, plain);

@@ -4,12 +4,12 @@ use super::recorded::Heard;
 use super::report::{Release, Report};
 use super::{Arbiter, Engine, Replica};
 use crate::claims::Hold;
-use crate::codec::{Acceptance, Beat, Hears};
+use crate::codec::{Acceptance, Echo, Heartbeat};
 use crate::operator::Register;
 use crate::pauses::Reading;
 use crate::record::Generation;
 use crate::record::statement::Statement;
-use crate::surface::{CopyState, Gone};
+use crate::surface::{Gone, ReplicaState};
 use crate::types::{GroupId, NodeId, Now};
 use crate::{limits, timing};
 
@@ -29,14 +29,14 @@ impl Engine {
     }
 
     /// This node's report on a group's replica.
-    pub(in crate::engine) fn copy_word(&self, id: GroupId) -> Option<i16> {
+    pub(in crate::engine) fn replica_report(&self, id: GroupId) -> Option<i16> {
         let replica = self.replica(id)?;
         let report = Report {
             is_synced: self.reports_sync(replica),
             has_right: replica.timed.valid_until(self.schedule.now).is_some(),
-            is_usable: !self.is_copy_old(id),
+            is_usable: !self.is_replica_old(id),
             lends: self.lends_timed(replica),
-            has_mark: replica.own.state == CopyState::Alone,
+            has_mark: replica.own.state == ReplicaState::Alone,
         };
         Some(report.encode(self.groups[id.index()].claim.hold))
     }
@@ -67,7 +67,7 @@ impl Engine {
 
     /// Records the rights that the heartbeat lends which is encoded now.
     pub(in crate::engine) fn lend(&mut self) {
-        let heartbeat = self.beats.sequence();
+        let heartbeat = self.heartbeats.sequence();
         for n in 0..self.replicas.len() {
             let replica = &self.replicas[n];
             let lends_timed = self.lends_timed(replica);
@@ -128,9 +128,9 @@ impl Engine {
     }
 
     /// Takes over what a fresh heartbeat says about replicas and records.
-    pub(in crate::engine) fn hear_of_replicas(&mut self, sender: NodeId, beat: &Beat) {
+    pub(in crate::engine) fn hear_of_replicas(&mut self, sender: NodeId, beat: &Heartbeat) {
         let Some(echo) = beat.echo(self.config.me, self.boot) else { return };
-        if let Some(asked) = self.beats.sends.time_of(echo.heard) {
+        if let Some(asked) = self.heartbeats.sends.time_of(echo.heard) {
             let reading = Reading { boot: beat.core.boot, clock: beat.uptime(), asked };
             self.compare_clocks(Some(sender), reading);
         }
@@ -157,14 +157,14 @@ impl Engine {
         }
     }
 
-    fn hear_timed(&mut self, n: usize, id: GroupId, partner: NodeId, echo: &Hears) {
+    fn hear_timed(&mut self, n: usize, id: GroupId, partner: NodeId, echo: &Echo) {
         let Some((report, release)) = self.report_of(partner, id) else { return };
         let hold = self.claim_of(partner, id).hold;
         let holds = matches!(hold, Hold::Holding | Hold::Releasing);
         let lasts = self.right_lasts(id, release.waits_long);
         let lends = report.lends && self.shares_quorum_with(partner);
         let may_act = self.groups[id.index()].claim.may_act();
-        let sent = self.beats.sends.time_of(echo.heard);
+        let sent = self.heartbeats.sends.time_of(echo.heard);
         let replica = &mut self.replicas[n];
         // The partner had not written alone by then, and this node has held the group since.
         replica.is_current |=
@@ -172,13 +172,13 @@ impl Engine {
         if let Some(sent) = sent.filter(|sent| lends && *sent >= replica.awake_at) {
             replica.timed.borrow(sent + lasts);
         } else if holds
-            && replica.timed.recall(self.schedule.now, echo.heard, self.beats.sequence())
+            && replica.timed.recall(self.schedule.now, echo.heard, self.heartbeats.sequence())
         {
-            self.beats.urge();
+            self.heartbeats.urge();
         }
     }
 
-    fn hear_recorded(&mut self, n: usize, echo: &Hears, all: impl Iterator<Item = Statement>) {
+    fn hear_recorded(&mut self, n: usize, echo: &Echo, all: impl Iterator<Item = Statement>) {
         let Some((report, release)) = self.partners_report(&self.replicas[n]) else { return };
         let replica = &mut self.replicas[n];
         let before = replica.recorded.statement();
@@ -193,7 +193,7 @@ impl Engine {
             replica.recorded.hear_partner(statement, echo.heard, data_id);
         }
         if replica.recorded.statement() != before {
-            self.beats.urge();
+            self.heartbeats.urge();
         }
     }
 

@@ -71,7 +71,7 @@ impl Engine {
         }
     }
 
-    /// How the arbiter keeps a volume's record. `None` without an arbiter, or news from it.
+    /// How the arbiter keeps a volume's record. `None` without an arbiter, or a report from it.
     pub fn keeping(&self, resource: ResourceId) -> Option<Keeping> {
         let replica = self.replicas.iter().find(|replica| replica.is(resource))?;
         let heard = replica.recorded.heard.filter(|_| replica.arbiter.is_some())?;
@@ -111,7 +111,7 @@ impl Engine {
             }
         }
         if self.records.shown() != before {
-            self.beats.urge();
+            self.heartbeats.urge();
         }
     }
 

@@ -7,7 +7,7 @@
 
 use crate::record::statement::Statement;
 use crate::record::{Generation, Record};
-use crate::surface::CopyStatus;
+use crate::surface::ReplicaStatus;
 use crate::types::{NodeId, Now};
 
 /// The newest right that the partner may hold.
@@ -31,7 +31,7 @@ enum Disk {
     Known,
 }
 
-/// The newest news from the arbiter.
+/// The newest report from the arbiter.
 #[derive(Clone, Copy, Debug, Hash)]
 pub(super) struct Heard {
     pub(super) record: Option<Record>,
@@ -40,7 +40,7 @@ pub(super) struct Heard {
     pub(super) at: Now,
 }
 
-/// A right, and the [`CopyStatus::data_id`] of the replica that it is for.
+/// A right, and the [`ReplicaStatus::data_id`] of the replica that it is for.
 pub(in crate::engine) type Right = (Generation, u32);
 
 #[derive(Clone, Copy, Debug, Hash)]
@@ -145,7 +145,7 @@ impl Recorded {
     }
 
     /// Whether the record, as last heard, confirms that this replica is current.
-    pub(super) fn is_confirmed(&self, me: NodeId, own: CopyStatus) -> bool {
+    pub(super) fn is_confirmed(&self, me: NodeId, own: ReplicaStatus) -> bool {
         let right = self.right.filter(|(_, of)| *of == own.data_id || Some(*of) == own.earlier_id);
         right.zip(self.record()).is_some_and(|((right, _), record)| record.confirms(me, right))
     }
@@ -290,7 +290,7 @@ impl Recorded {
         }
     }
 
-    /// Takes news from the arbiter.
+    /// Takes a report from the arbiter.
     pub(super) fn hear_arbiter(&mut self, me: NodeId, heard: Heard, data_id: u32) -> Claimant {
         let before = self.newest();
         self.heard = Some(heard);
@@ -395,7 +395,8 @@ mod tests {
     #[test]
     fn right_counts_for_its_data_and_for_what_was_written_on_top() {
         let counts = |data_id, earlier_id| {
-            rebooted().is_confirmed(ME, CopyStatus { data_id, earlier_id, ..CopyStatus::default() })
+            rebooted()
+                .is_confirmed(ME, ReplicaStatus { data_id, earlier_id, ..ReplicaStatus::default() })
         };
         assert!(counts(10, None) && counts(11, Some(10)) && counts(10, Some(9)));
         assert!(!counts(11, None) && !counts(9, Some(8)));

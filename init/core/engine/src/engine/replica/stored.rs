@@ -45,7 +45,7 @@ impl Engine {
         }
         if is_confirmed && !self.replicas.is_empty() {
             self.records.handle_stored(stored.records);
-            self.beats.urge();
+            self.heartbeats.urge();
         }
     }
 

@@ -1,7 +1,7 @@
 //! The differences between the API's settings in two files.
 
 use crate::cluster::{Admin, Token};
-use crate::shared::changes::{List, Named, Row, Takes, secret, word};
+use crate::shared::changes::{ChangeCost, List, Named, Row, secret, word};
 
 /// Adds the differences in `[admin]` to `list`: the port, the tokens and the TLS settings.
 pub(crate) fn compare(list: &mut List, old: Option<&Admin>, new: Option<&Admin>) {
@@ -10,15 +10,15 @@ pub(crate) fn compare(list: &mut List, old: Option<&Admin>, new: Option<&Admin>)
         format!("port {port}")
     };
     let [was, becomes] = [old, new].map(|admin| admin.map(port));
-    list.push("admin", was, becomes, Takes::Images);
+    list.push("admin", was, becomes, ChangeCost::Images);
     if let (Some(old), Some(new)) = (old, new) {
         list.named("admin token", &old.tokens, &new.tokens);
         let tls = |admin: &Admin| {
             let other = admin.tls.certificates != old.tls.certificates;
             let certificates = secret("set", other);
             vec![
-                ("tls", Takes::Nothing, word(admin.tls.mode)),
-                ("certificates", Takes::Nothing, certificates),
+                ("tls", ChangeCost::Nothing, word(admin.tls.mode)),
+                ("certificates", ChangeCost::Nothing, certificates),
             ]
         };
         list.rows("admin", [old, new].map(tls));
@@ -38,8 +38,8 @@ impl Named for Token {
         let Token { name: _, sha256, role } = self;
         let other = old.is_some_and(|old| old.sha256 != *sha256);
         vec![
-            ("sha256", Takes::Nothing, secret("token", other)),
-            ("role", Takes::Nothing, word(*role)),
+            ("sha256", ChangeCost::Nothing, secret("token", other)),
+            ("role", ChangeCost::Nothing, word(*role)),
         ]
     }
 }

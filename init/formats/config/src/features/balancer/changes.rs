@@ -3,16 +3,16 @@
 use kodo_settings::balancer::Balancer;
 
 use crate::cluster::Cluster;
-use crate::shared::changes::{List, MODULES, Named, Row, Takes, each, or_none, time};
+use crate::shared::changes::{ChangeCost, List, MODULES, Named, Row, each, or_none, time};
 use kodo_settings::balancer::{ftp_ports, modules};
 
 /// Adds the differences in `[[balancer]]` and `[balancing]` to `list`.
 pub(crate) fn compare(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
     list.named("balancer", &old.balancers, &new.balancers);
     let modules = missing_kernel_support(&old.balancers, &new.balancers);
-    list.push(MODULES, None, modules.map(str::to_owned), Takes::Images);
+    list.push(MODULES, None, modules.map(str::to_owned), ChangeCost::Images);
     let timeouts = |file: &Cluster| {
-        file.balancing.all().map(|(key, timeout)| (key, Takes::Nothing, time(timeout))).into()
+        file.balancing.all().map(|(key, timeout)| (key, ChangeCost::Nothing, time(timeout))).into()
     };
     list.rows("balancing", both.map(timeouts));
 }
@@ -53,7 +53,7 @@ impl Named for Balancer {
             ("servers", each(servers)),
             ("probe", each(checks)),
         ];
-        rows.map(|(key, value)| (key, Takes::Nothing, value)).into()
+        rows.map(|(key, value)| (key, ChangeCost::Nothing, value)).into()
     }
 }
 

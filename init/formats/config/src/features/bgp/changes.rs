@@ -1,7 +1,7 @@
 //! The differences between the BGP settings of two files.
 
 use crate::cluster::{Cluster, Session, Speaker};
-use crate::shared::changes::{List, Place, Takes};
+use crate::shared::changes::{ChangeCost, List, Place};
 use crate::shared::time::Show;
 use kodo_settings::bgp::HOLD_TIME;
 
@@ -10,7 +10,8 @@ pub(crate) fn compare(list: &mut List, both @ [_, new_file]: [&Cluster; 2]) {
     for node in &new_file.nodes {
         let [old, new] = both.map(|file| file.speaker(node));
         // BIRD starts with the node.
-        let takes = if old.is_some() && new.is_some() { Takes::Nothing } else { Takes::Images };
+        let takes =
+            if old.is_some() && new.is_some() { ChangeCost::Nothing } else { ChangeCost::Images };
         let was = old.map(|speaker| summary(speaker, None));
         let becomes = new.map(|speaker| summary(speaker, old));
         list.push(Place::named("node", &node.name).key("bgp"), was, becomes, takes);

@@ -1,7 +1,7 @@
 //! The differences between the filter and NAT rules of two files.
 
 use crate::cluster::{Cluster, Filter};
-use crate::shared::changes::{List, Takes};
+use crate::shared::changes::{ChangeCost, List};
 
 /// Adds the removed, added and reordered rules to `list`.
 ///
@@ -10,7 +10,8 @@ use crate::shared::changes::{List, Takes};
 pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
     let [was, is] =
         both.map(|file| file.filter.as_ref().map(Filter::summaries).unwrap_or_default());
-    let takes = if was.is_empty() || is.is_empty() { Takes::Images } else { Takes::Nothing };
+    let takes =
+        if was.is_empty() || is.is_empty() { ChangeCost::Images } else { ChangeCost::Nothing };
     for gone in was.iter().filter(|rule| !is.contains(rule)) {
         list.push("filter", Some(gone.clone()), None, takes);
     }

@@ -40,7 +40,7 @@ pub enum Fate {
 
 /// What happens to a packet.
 #[derive(Clone, Debug)]
-pub struct Journey {
+pub struct Trace {
     /// The port on which it arrives.
     pub port: String,
     /// The rules that it meets, in their order.
@@ -262,7 +262,7 @@ pub fn follow(
     node: &Node,
     packet: Packet,
     port: Option<&str>,
-) -> Result<Journey, String> {
+) -> Result<Trace, String> {
     let names: Vec<_> =
         (0..node.nics.len()).map(|position| Cluster::port_name(node, position)).collect();
     let arrival = match port {
@@ -289,7 +289,7 @@ pub fn follow(
         met: Vec::new(),
     };
     let (fate, text) = walk.follow(cluster, node).unwrap_or_else(|why| (Fate::Dropped, why));
-    Ok(Journey {
+    Ok(Trace {
         port: names[arrival].clone(),
         rules: walk.met,
         fate,

@@ -71,12 +71,20 @@ impl Filter {
     }
 }
 
+/// What source NAT does to the ports.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum SourcePorts {
+    /// Kept where possible, outside the listeners' ports and the free range.
+    Kept,
+    Replaced,
+}
+
 impl Rules<'_> {
     /// Adds the source NAT and destination NAT rules of all `[[nat]]` tables.
     pub(super) fn add_nat_rules(&mut self) {
         for nat in self.filter.ordered_nat() {
             let node = self.node;
-            self.translate_source(nat, nat.leaving(node), true);
+            self.translate_source(nat, nat.leaving(node), SourcePorts::Kept);
             let Some(host) = nat.to else { continue };
             self.chain = Chain::DestinationNat;
             let reason = if nat.is_one_to_one { "one-to-one NAT" } else { "port forwarding" };
@@ -94,18 +102,21 @@ impl Rules<'_> {
                     Condition::Address(Side::Destination, vec![host.address.into()]),
                 ]
             });
-            self.translate_source(nat, neighbours.into_iter().collect::<Vec<_>>(), false);
+            self.translate_source(
+                nat,
+                neighbours.into_iter().collect::<Vec<_>>(),
+                SourcePorts::Replaced,
+            );
         }
     }
 
     /// Adds rules that replace the source of `packets` by the VIP, unless an earlier rule has the
-    /// same conditions. With `keeps_ports`, source ports outside the listeners' ports and the free
-    /// range are kept where possible.
+    /// same conditions.
     fn translate_source(
         &mut self,
         Nat { line, address, is_one_to_one, .. }: &Nat,
         packets: Selection,
-        keeps_ports: bool,
+        ports: SourcePorts,
     ) {
         // The node's own packets keep their source, because a standby lacks the VIP.
         let packets = and(packets, &[Condition::ForeignSource]);
@@ -121,7 +132,9 @@ impl Rules<'_> {
             // The range's own ports stay in it, and those of listeners must go there.
             let replaceable = self.untracked_ports(*address).concat().into_iter().chain([free]);
             let mut with_ports = vec![Condition::Protocol(vec![IpProtocol::TCP, IpProtocol::UDP])];
-            with_ports.extend(keeps_ports.then(|| Condition::SourcePort(replaceable.collect())));
+            with_ports.extend(
+                (ports == SourcePorts::Kept).then(|| Condition::SourcePort(replaceable.collect())),
+            );
             self.add(
                 *line,
                 "source NAT",

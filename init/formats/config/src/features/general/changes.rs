@@ -3,22 +3,22 @@
 use kodo_engine::Key;
 
 use crate::cluster::{Cluster, Quarantine};
-use crate::shared::changes::{List, Place, Takes, each, or_none, word};
+use crate::shared::changes::{ChangeCost, List, Place, each, or_none, word};
 use crate::shared::time::Show;
 
 /// Compares the cluster's name and its secret keys.
 pub(crate) fn compare_identity(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
-    list.rows("cluster", both.map(|file| vec![("name", Takes::Images, file.name.clone())]));
+    list.rows("cluster", both.map(|file| vec![("name", ChangeCost::Images, file.name.clone())]));
     if old.keys != new.keys {
         let [was, becomes] = rotation(&old.keys, &new.keys).map(Some);
-        list.push(Place::from("cluster").key("key"), was, becomes, Takes::Nothing);
+        list.push(Place::from("cluster").key("key"), was, becomes, ChangeCost::Nothing);
     }
 }
 
 /// Compares the settings of `[cluster]` other than the name, the keys and the split-brain policy.
 pub(crate) fn compare_settings(list: &mut List, both: [&Cluster; 2]) {
-    let live = Takes::Nothing;
-    let images = Takes::Images;
+    let live = ChangeCost::Nothing;
+    let images = ChangeCost::Images;
     let [was, becomes] = both.map(|file| {
         let Quarantine { exits, window } = file.quarantine?;
         Some(format!("{exits} node failures, each within {}", Show(window)))

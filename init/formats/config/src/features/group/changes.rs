@@ -5,8 +5,8 @@ use std::collections::BTreeSet;
 use kodo_engine::config::{Affinity, Failback};
 use kodo_settings::time::Show;
 
-use crate::cluster::{Cluster, Group, Member, Order, Worth};
-use crate::shared::changes::{List, Named, Place, Row, Takes, each, or_none, time, word};
+use crate::cluster::{Cluster, Group, LocationScore, Member, Order};
+use crate::shared::changes::{ChangeCost, List, Named, Place, Row, each, or_none, time, word};
 use crate::shared::words::and;
 
 /// Adds the differences in the groups, their order, and the rules between them to `list`.
@@ -15,7 +15,7 @@ pub(crate) fn compare(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
     let order = both.map(|file| file.groups.iter().map(|group| &group.name).collect::<Vec<_>>());
     let [old_names, new_names] = order.each_ref().map(BTreeSet::from_iter);
     if old_names == new_names {
-        let rows = order.map(|names| vec![("order in the file", Takes::Nothing, each(names))]);
+        let rows = order.map(|names| vec![("order in the file", ChangeCost::Nothing, each(names))]);
         list.rows("groups", rows);
     }
     rules(list, old, new);
@@ -84,8 +84,8 @@ impl Named for InFile<'_> {
         } = self.group;
         let node = |at: usize| &self.file.nodes[at].name;
         let locations = locations.iter().map(|location| match location.worth {
-            Worth::Never => format!("{} never", node(location.node)),
-            Worth::Score(score) => format!("{} {score}", node(location.node)),
+            LocationScore::Never => format!("{} never", node(location.node)),
+            LocationScore::Score(score) => format!("{} {score}", node(location.node)),
         });
         let failback = match failback {
             Failback::Auto => "auto".to_owned(),
@@ -93,8 +93,8 @@ impl Named for InFile<'_> {
             Failback::Delayed(delay) => format!("delayed by {}", Show(*delay)),
         };
         let promotes = promotes.map(|at| &self.file.groups[at].name);
-        let live = Takes::Nothing;
-        let restart = Takes::Restart;
+        let live = ChangeCost::Nothing;
+        let restart = ChangeCost::Restart;
         let goes_on = old.is_some_and(|old| self.shared_members(old).eq(old.shared_members(self)));
         vec![
             ("members", if goes_on { live } else { restart }, self.summary()),
@@ -127,7 +127,7 @@ fn rules(list: &mut List, old: &Cluster, new: &Cluster) {
         };
         let fresh = becomes.iter().filter(|(place, _)| find(&was, place).is_none());
         for (place, _) in was.iter().chain(fresh) {
-            list.push(place.clone(), find(&was, place), find(&becomes, place), Takes::Nothing);
+            list.push(place.clone(), find(&was, place), find(&becomes, place), ChangeCost::Nothing);
         }
     }
 }

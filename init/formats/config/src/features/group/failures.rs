@@ -1,4 +1,4 @@
-//! The settings for a failed start, a failed stop, and an ill node.
+//! The settings for a failed start, a failed stop, and an unhealthy node.
 //!
 //! `moves` checks the settings for counted failures.
 

@@ -6,7 +6,7 @@ use toml::Spanned;
 
 use super::Groups;
 use super::constraints::named;
-use crate::cluster::{Location, Worth};
+use crate::cluster::{Location, LocationScore};
 use crate::diagnostic::Sink;
 use crate::features::node::Nodes;
 use crate::shared::check::take;
@@ -26,7 +26,7 @@ pub(crate) struct Table {
     /// Instead of `node`: a list of nodes.
     pub(crate) nodes: Option<Spanned<Vec<Text<Name>>>>,
     /// A number added to the group's score on these nodes, or `"never"`.
-    pub(crate) score: Text<Worth>,
+    pub(crate) score: Text<LocationScore>,
 }
 
 pub(crate) fn read(
@@ -89,7 +89,7 @@ fn enter(
     groups: &mut Groups,
     at: usize,
     node: &Spanned<usize>,
-    worth: Worth,
+    worth: LocationScore,
     nodes: &Nodes,
 ) {
     let group = &mut groups.list[at];
@@ -107,7 +107,7 @@ fn enter(
             .help(format!("add `{title}` to its `prefer`, or remove the location"));
         return;
     }
-    if worth == Worth::Never {
+    if worth == LocationScore::Never {
         places.never.push(node.clone());
     }
     group.locations.push(Location { node: *node.get_ref(), worth });

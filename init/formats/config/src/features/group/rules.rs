@@ -10,7 +10,7 @@ use kodo_engine::config::{Affinity, Config};
 
 use super::Groups;
 use super::constraints::Constraints;
-use crate::cluster::{Cluster, Location, Worth};
+use crate::cluster::{Cluster, Location, LocationScore};
 use crate::features::node::Nodes;
 use crate::shared::words;
 
@@ -108,7 +108,7 @@ pub(crate) fn without(cluster: &Cluster, whole: &Config, counts: impl Fn(What) -
     let mut config = whole.clone();
     for (at, (rule, group)) in config.groups.iter_mut().zip(&cluster.groups).enumerate() {
         for (node, score) in rule.location.iter_mut().enumerate() {
-            let worth = Worth::Never;
+            let worth = LocationScore::Never;
             let never = group.locations.contains(&Location { node, worth });
             let shut = cluster.nodes[node].voter
                 || (never && counts(What::Never(at, node)))

@@ -6,8 +6,7 @@ use kodo_settings::monitoring::{
 
 use super::syslog::Facility;
 use crate::cluster::Cluster;
-use crate::shared::changes::{List, PROGRAM, time};
-use crate::shared::changes::{Row, Takes, each, word};
+use crate::shared::changes::{ChangeCost, List, PROGRAM, Row, each, time, word};
 
 /// Adds the differences in SNMP, syslog, webhooks and mail to `list`. The first use of any of them
 /// needs a new image, which then has their program.
@@ -16,7 +15,7 @@ pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
     list.rows("monitoring", [rows(old, None), rows(new, Some(old))]);
     let is_first_use = old.is_empty() && !new.is_empty();
     let program = is_first_use.then(|| "SNMP, syslog and alerts".to_owned());
-    list.push(PROGRAM, None, program, Takes::Images);
+    list.push(PROGRAM, None, program, ChangeCost::Images);
 }
 
 /// Adds a change to `list` if the channels' `all_well_interval` settings differ.
@@ -25,7 +24,7 @@ pub(crate) fn compare_all_well(list: &mut List, both: [&Cluster; 2]) {
         let channels = file.all_well.iter();
         let intervals =
             channels.map(|(channel, interval)| format!("{channel} {}", time(*interval)));
-        vec![("all_well_interval", Takes::Nothing, each(intervals))]
+        vec![("all_well_interval", ChangeCost::Nothing, each(intervals))]
     };
     list.rows("monitoring", both.map(rows));
 }
@@ -60,7 +59,7 @@ fn row<T: PartialEq>(kind: &'static str, new: &[T], old: &[T], describe: fn(&T) 
             text
         }
     };
-    (kind, Takes::Nothing, each(new.iter().map(one)))
+    (kind, ChangeCost::Nothing, each(new.iter().map(one)))
 }
 
 fn agent(snmp: &Snmp) -> String {

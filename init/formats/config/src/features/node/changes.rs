@@ -2,7 +2,7 @@
 
 use crate::cluster::{Nic, Node, Path, Serial, Transport};
 use crate::features::fence;
-use crate::shared::changes::{List, Place, Row, Takes, each, or_none, secret, time};
+use crate::shared::changes::{ChangeCost, List, Place, Row, each, or_none, secret, time};
 use crate::shared::value::Choice as _;
 
 /// Compares heartbeat paths. They follow from the nodes, which are compared elsewhere, but the
@@ -11,8 +11,8 @@ pub(crate) fn paths(list: &mut List, old: &[Path], new: &[Path]) {
     let rows = |path: &Path| {
         let Path { name: _, kind: _, index: _, ends: _, keepalive, budget: _, public } = path;
         vec![
-            ("keepalive", Takes::Nothing, time(*keepalive)),
-            ("carries VIPs", Takes::Nothing, public.to_string()),
+            ("keepalive", ChangeCost::Nothing, time(*keepalive)),
+            ("carries VIPs", ChangeCost::Nothing, public.to_string()),
         ]
     };
     for path in new {
@@ -25,7 +25,7 @@ pub(crate) fn paths(list: &mut List, old: &[Path], new: &[Path]) {
 /// Adds the differences between the nodes to `list`. A node's settings are compared only if it has
 /// the same name and position in both files.
 pub(crate) fn compare(list: &mut List, old: &[Node], new: &[Node]) {
-    let images = Takes::Images;
+    let images = ChangeCost::Images;
     let order = |nodes: &[Node]| {
         let names = nodes.iter().map(|node| &node.name);
         vec![("names in order", images, each(names))]
@@ -47,10 +47,10 @@ pub(crate) fn compare(list: &mut List, old: &[Node], new: &[Node]) {
             let place = place.key(format!("fence {}", at + 1));
             let both = [was, becomes].map(|node| node.fences.get(at));
             let [was, becomes] = both.map(|fence| fence.map(fence::summary));
-            list.push(place.clone(), was, becomes, Takes::Nothing);
+            list.push(place.clone(), was, becomes, ChangeCost::Nothing);
             if let [Some(was), Some(becomes)] = both {
                 let password =
-                    |other| vec![("password", Takes::Nothing, secret("password", other))];
+                    |other| vec![("password", ChangeCost::Nothing, secret("password", other))];
                 list.rows(place, [false, was.password != becomes.password].map(password));
             }
         }
@@ -74,11 +74,11 @@ fn machine(node: &Node) -> Vec<Row> {
         u16::MAX => "no limit".to_owned(),
         some => some.to_string(),
     };
-    let images = Takes::Images;
+    let images = ChangeCost::Images;
     vec![
         ("votes", images, votes.to_string()),
         ("voter", images, voter.to_string()),
-        ("capacity", Takes::Nothing, capacity),
+        ("capacity", ChangeCost::Nothing, capacity),
         ("state_partition", images, or_none(state_partition)),
         ("heartbeat_partition", images, or_none(heartbeat_partition)),
         ("serial_number", images, or_none(serial_number)),

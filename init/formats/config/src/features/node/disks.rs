@@ -1,4 +1,4 @@
-//! The partitions of nodes: for operators' orders, and for heartbeats.
+//! The partitions of nodes: for operators' commands, and for heartbeats.
 
 use core::time::Duration;
 

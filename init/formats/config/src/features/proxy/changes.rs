@@ -2,7 +2,7 @@
 
 use crate::cluster::identity::spec_hash;
 use crate::cluster::{Backend, Cluster, Proxy, ProxyRoute};
-use crate::shared::changes::{List, Named, Place, Row, Takes, each, or_none, time, word};
+use crate::shared::changes::{ChangeCost, List, Named, Place, Row, each, or_none, time, word};
 use kodo_settings::proxy::Affinity;
 
 /// Adds the differences in `[[proxy]]` and `[acme]` to `list`.
@@ -17,14 +17,14 @@ pub(crate) fn compare(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
         Some(format!("{} ({:08x})", authority.directory, spec_hash(&authority.trust)))
     });
     // The image has the program only where it is used.
-    let takes = if old.acme.is_some() { Takes::Nothing } else { Takes::Images };
+    let takes = if old.acme.is_some() { ChangeCost::Nothing } else { ChangeCost::Images };
     list.push("acme", was, becomes, takes);
     let account = |Cluster { acme_account: account, .. }: &Cluster| {
         let binding = account.binding.as_ref();
         let id = binding.map(|binding| format!("{} ({:08x})", binding.0, spec_hash(binding)));
         vec![
-            ("contact", Takes::Nothing, each(&account.contact)),
-            ("eab_key_id", Takes::Nothing, each(id)),
+            ("contact", ChangeCost::Nothing, each(&account.contact)),
+            ("eab_key_id", ChangeCost::Nothing, each(id)),
         ]
     };
     list.rows("acme", both.map(account));
@@ -88,7 +88,7 @@ impl Named for Proxy {
             ("rewrite_location", rewrite_location.to_string()),
             ("routes", each(routes.iter().map(route))),
         ];
-        rows.map(|(key, value)| (key, Takes::Nothing, value)).into()
+        rows.map(|(key, value)| (key, ChangeCost::Nothing, value)).into()
     }
 }
 
@@ -160,5 +160,5 @@ fn route_rows(route: &ProxyRoute) -> Vec<Row> {
         ("probe_send_proxy", send_proxy.is_some_and(|(_, probes)| probes).to_string()),
         ("failover", each(failover.map(word))),
     ];
-    rows.map(|(key, value)| (key, Takes::Nothing, value)).into()
+    rows.map(|(key, value)| (key, ChangeCost::Nothing, value)).into()
 }

@@ -14,6 +14,7 @@ use crate::cluster::proxy::Headers;
 use crate::cluster::{Backend, Cluster, Failover, Member, NicRole, ProxyRoute};
 use crate::diagnostic::Sink;
 use crate::features::balancer::check;
+use crate::features::proxy::Syntax;
 use crate::shared::check::{suggest, take, value};
 use crate::shared::entry::Entry;
 use crate::shared::http::host_name;
@@ -290,9 +291,9 @@ pub(super) fn read(
         send_proxy: value(sink, raw.send_proxy)
             .map(|version| (version, raw.probe_send_proxy.is_some_and(Spanned::into_inner))),
         hosts: hosts.into_iter().map(|host| host_name(sink, host)).collect(),
-        path: raw.path.map(|path| text(sink, &path, false)),
-        path_regex: raw.path_regex.map(|regex| text(sink, &regex, true)),
-        header_regex: headers(sink, raw.header_regex, true),
+        path: raw.path.map(|path| text(sink, &path, Syntax::Literal)),
+        path_regex: raw.path_regex.map(|regex| text(sink, &regex, Syntax::Regex)),
+        header_regex: headers(sink, raw.header_regex, Syntax::Regex),
         redirect: redirect(sink, raw.redirect, raw.status),
         timeout: duration(sink, raw.timeout, "timeout", if tcp { TCP_TIMEOUT } else { 60_000 })?,
         schedule: value(sink, raw.schedule).unwrap_or(Schedule::RoundRobin),
@@ -318,7 +319,7 @@ fn redirect(
         sink.error(&url, "this is not a URL")
             .help("write \"https\", or a URL such as \"https://example.org\"");
     }
-    Some((text(sink, &url, false), status.map_or(302, Spanned::into_inner)))
+    Some((text(sink, &url, Syntax::Literal), status.map_or(302, Spanned::into_inner)))
 }
 
 fn affinity(sink: &mut Sink<'_>, by: &Spanned<String>) -> Option<Affinity> {

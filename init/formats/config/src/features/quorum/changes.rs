@@ -1,15 +1,15 @@
 //! The differences between the split-brain policies of two files.
 
 use crate::cluster::{Cluster, Witness};
-use crate::shared::changes::{List, Takes, secret, word};
+use crate::shared::changes::{ChangeCost, List, secret, word};
 
 /// Adds the differences in the split-brain policy and the witness to `list`.
 pub(crate) fn compare(list: &mut List, both @ [old, new]: [&Cluster; 2]) {
     let rows = |file: &Cluster| {
         vec![
-            ("split_brain", Takes::Images, word(file.split_brain)),
-            ("even_split", Takes::Images, word(file.even_split)),
-            ("resizing", Takes::Nothing, file.resizing.is_some().to_string()),
+            ("split_brain", ChangeCost::Images, word(file.split_brain)),
+            ("even_split", ChangeCost::Images, word(file.even_split)),
+            ("resizing", ChangeCost::Nothing, file.resizing.is_some().to_string()),
         ]
     };
     list.rows("cluster", both.map(rows));
@@ -21,7 +21,7 @@ fn compare_witnesses(list: &mut List, old: Option<&Witness>, new: Option<&Witnes
         let Witness { address, port, key: _, id: _ } = witness;
         format!("{address} port {port}")
     };
-    let images = Takes::Images;
+    let images = ChangeCost::Images;
     list.push("witness", old.map(show), new.map(show), images);
     if let (Some(old), Some(new)) = (old, new) {
         let key = |other| vec![("key", images, secret("key", other))];

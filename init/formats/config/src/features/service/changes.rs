@@ -8,7 +8,7 @@ use kodo_settings::service::ProbeKind;
 use crate::cluster::{
     Job, Layout, Origin, Probe, Recipe, Root, Seccomp, Service, ServiceKind, User,
 };
-use crate::shared::changes::{self, Named, Row, Takes, each, or_none, time, word};
+use crate::shared::changes::{self, ChangeCost, Named, Row, each, or_none, time, word};
 use crate::shared::size;
 
 impl Named for Service {
@@ -25,8 +25,8 @@ impl Named for Service {
     }
 
     /// Only an image can bring a root file system.
-    fn added(&self) -> Takes {
-        if self.kind.root().is_some() { Takes::Images } else { Takes::Nothing }
+    fn added(&self) -> ChangeCost {
+        if self.kind.root().is_some() { ChangeCost::Images } else { ChangeCost::Nothing }
     }
 
     fn rows(&self, old: Option<&Self>) -> Vec<Row> {
@@ -57,11 +57,11 @@ impl Named for Service {
             proxies_of: _,
             backup,
         } = self;
-        let live = Takes::Nothing;
-        let restart = Takes::Restart;
-        let images = Takes::Images;
+        let live = ChangeCost::Nothing;
+        let restart = ChangeCost::Restart;
+        let images = ChangeCost::Images;
         let old_root = old.and_then(|old| old.kind.root());
-        let deploy = if self.is_deployable() { Takes::Deploy } else { restart };
+        let deploy = if self.is_deployable() { ChangeCost::Deploy } else { restart };
         // The image has the old files under the service's name.
         let replaced = files.is_some() && old.is_some_and(|old| old.files.is_some());
         let files_take = if replaced && !self.is_deployable() { images } else { deploy };
@@ -143,7 +143,7 @@ fn probe_rows(probe: &Probe) -> [Row; 6] {
         ProbeKind::Agent => "its agent".to_owned(),
         ProbeKind::Process => "none".to_owned(),
     };
-    let live = Takes::Nothing;
+    let live = ChangeCost::Nothing;
     [
         ("probe", live, asks),
         ("probe interval", live, time(*interval)),
@@ -180,8 +180,8 @@ fn root(root: &Root, old: Option<&Root>) -> Vec<Row> {
         check_lacks_hook: _,
         layout: Layout { whole_packages, places, persistent, writable_size },
     } = root;
-    let deploy = Takes::Deploy;
-    let images = Takes::Images;
+    let deploy = ChangeCost::Deploy;
+    let images = ChangeCost::Images;
     let origin = match origin.get_ref() {
         Origin::Program(path) => format!("the program {path}"),
         Origin::Debian(packages) => format!("Debian's {}", packages.join(", ")),
@@ -229,7 +229,7 @@ fn root(root: &Root, old: Option<&Root>) -> Vec<Row> {
         ("seccomp", filter_takes, filter),
         ("command", deploy, or_none(command)),
         ("arguments", deploy, or_none(&arguments.as_ref().map(each))),
-        ("check_arguments", Takes::Nothing, or_none(&check_arguments.as_ref().map(each))),
+        ("check_arguments", ChangeCost::Nothing, or_none(&check_arguments.as_ref().map(each))),
         ("before_start", deploy, each(before_start)),
         ("before_stop", deploy, each(before_stop)),
         ("ready", deploy, ready.to_string()),
@@ -302,7 +302,7 @@ mod tests {
             let new = service(&format!("{root}\n{word}"));
             let rows = old.rows(None).into_iter().zip(new.rows(Some(&old)));
             let mut differ = rows.filter(|((.., was), (.., becomes))| was != becomes);
-            let told = differ.any(|(_, (_, takes, _))| takes > Takes::Nothing);
+            let told = differ.any(|(_, (_, takes, _))| takes > ChangeCost::Nothing);
             assert_eq!(told, restarts, "{word}");
             assert_eq!(old.spec_hash(), new.spec_hash(), "its group goes on: {word}");
             assert_eq!(old.start_hash() != new.start_hash(), restarts, "{word}");

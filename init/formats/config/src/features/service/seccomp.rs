@@ -34,7 +34,7 @@ const HELD: &str = "CAP_NET_BIND_SERVICE";
 pub struct Filter {
     /// The instructions, each a `struct sock_filter`.
     pub program: Vec<u8>,
-    /// Names in the profile that are no system call of any Linux architecture.
+    /// Names in the profile that are not a system call of any Linux architecture.
     pub unknown: BTreeSet<String>,
 }
 

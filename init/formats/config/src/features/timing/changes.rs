@@ -1,9 +1,7 @@
 //! The timings, as `kodo diff` compares them.
 
-use crate::cluster::Cluster;
-use crate::cluster::Timing;
-use crate::shared::changes::List;
-use crate::shared::changes::{Row, Takes, time};
+use crate::cluster::{Cluster, Timing};
+use crate::shared::changes::{ChangeCost, List, Row, time};
 
 /// Adds the differences in `[timing]` to `list`.
 pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
@@ -32,6 +30,6 @@ fn rows(timing: &Timing) -> Vec<Row> {
         ("lease", lease),
         ("release", release),
     ];
-    let rows = times.map(|(word, value)| (word, Takes::Images, time(value)));
+    let rows = times.map(|(word, value)| (word, ChangeCost::Images, time(value)));
     rows.to_vec()
 }

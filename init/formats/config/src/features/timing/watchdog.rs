@@ -8,10 +8,9 @@ use kodo_settings::time::Show;
 use serde::Deserialize;
 use toml::Spanned;
 
-use crate::cluster::Cluster;
-use crate::cluster::{Profile, Watchdog};
+use crate::cluster::{Cluster, Profile, Watchdog};
 use crate::diagnostic::Sink;
-use crate::shared::changes::{List, Takes, or_none, time};
+use crate::shared::changes::{ChangeCost, List, or_none, time};
 use crate::shared::check::take;
 use crate::shared::entry::Entry;
 use crate::shared::value::{Module, Text};
@@ -105,9 +104,9 @@ pub(crate) fn compare(list: &mut List, both: [&Cluster; 2]) {
     let rows = |file: &Cluster| {
         let Watchdog { timeout, softdog } = file.watchdog;
         vec![
-            ("timeout", Takes::Images, time(timeout)),
-            ("softdog", Takes::Images, softdog.to_string()),
-            ("driver", Takes::Images, or_none(&file.image.watchdog_driver)),
+            ("timeout", ChangeCost::Images, time(timeout)),
+            ("softdog", ChangeCost::Images, softdog.to_string()),
+            ("driver", ChangeCost::Images, or_none(&file.image.watchdog_driver)),
         ]
     };
     list.rows("watchdog", both.map(rows));

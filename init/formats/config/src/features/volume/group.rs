@@ -8,8 +8,7 @@ use kodo_engine::timing::{right, surely_over, wait_bound};
 use kodo_settings::time::Show;
 use toml::Spanned;
 
-use super::persistent;
-use super::{PROGRAMS, database};
+use super::{PROGRAMS, database, persistent};
 use crate::cluster::timing::guard;
 use crate::cluster::{Link, Member, NicRole, Origin, Service, ServiceKind, SplitBrain};
 use crate::diagnostic::Sink;
@@ -23,7 +22,7 @@ use crate::shared::place::below;
 use crate::shared::resources::Resources;
 use crate::shared::words::and;
 
-/// The longest time for which writes may stand still: half of the time after which the kernel takes
+/// The longest time for which writes may stall: half of the time after which the kernel takes
 /// a node down because a process waits for its disk.
 const FROZEN_MAX: Duration = Duration::from_secs(30);
 
@@ -139,7 +138,7 @@ fn in_root(sink: &mut Sink<'_>, resources: &Resources, volume: usize, service: u
     }
 }
 
-/// Checks who decides in a split, the timings, and the nodes that have a copy.
+/// Checks who decides in a split, the timings, and the nodes that have a replica.
 pub(crate) fn validate(
     sink: &mut Sink<'_>,
     general: &General,
@@ -246,7 +245,7 @@ fn one_writer(sink: &mut Sink<'_>, general: &General, volume: &Spanned<String>, 
 }
 
 /// Refuses timings with which a node does not survive the loss of the other one: until that one can
-/// no longer take over, all writes stand still.
+/// no longer take over, all writes stall.
 fn frozen(sink: &mut Sink<'_>, volume: &Spanned<String>, guarded: bool, clocks: Clocks<'_>) {
     let Some((timing, watchdog)) = clocks else {
         return;

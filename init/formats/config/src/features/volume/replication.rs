@@ -1,4 +1,4 @@
-//! How the two copies of a volume reach each other: addresses, port and secret.
+//! How the two replicas of a volume reach each other: addresses, port and secret.
 
 use kodo_engine::Key;
 use kodo_sealed::cipher::{derive, hex};
@@ -26,7 +26,7 @@ impl Replication {
 }
 
 impl Cluster {
-    /// The positions of the nodes that have a copy of a volume: those that may run its group.
+    /// The positions of the nodes that have a replica of a volume: those that may run its group.
     pub fn copies(&self, volume: usize) -> impl Iterator<Item = usize> {
         let mut groups = self.groups.iter();
         let group = groups.find(|group| group.members.contains(&Member::Volume(volume)));
@@ -34,7 +34,7 @@ impl Cluster {
         nodes.filter(move |node| group.is_some_and(|group| group.may_run(*node)))
     }
 
-    /// How the node at a position reaches each other copy of a volume.
+    /// How the node at a position reaches each other replica of a volume.
     pub fn replications(&self, volume: usize, own: usize) -> impl Iterator<Item = Replication> {
         self.copies(volume).filter(move |node| *node != own).map(move |node| {
             let [own, peer] = [own, node].map(|at| &self.nodes[at]);

@@ -2,8 +2,8 @@
 
 use core::time::Duration;
 
-use kodo_engine::limits::{EXTRA_BEATS, FENCE_WAIT};
-use kodo_engine::timing::{RHO_PERCENT, spare_beats, wait_bound, wants_answers};
+use kodo_engine::limits::{EXTRA_HEARTBEATS, FENCE_WAIT};
+use kodo_engine::timing::{RHO_PERCENT, tolerated_heartbeat_losses, wait_bound, wants_answers};
 use kodo_netstack::limits::SEARCH;
 use kodo_settings::time::Show;
 
@@ -138,7 +138,7 @@ impl Bounds {
                     "The surviving nodes agree on the membership: a proposal, the answers and the \
                  plan, each sent at once or {} after the previous message. If another node \
                  fails meanwhile, this takes up to deadtime longer.",
-                    ms(self.keepalive / EXTRA_BEATS)
+                    ms(self.keepalive / EXTRA_HEARTBEATS)
                 ),
             );
         }
@@ -167,8 +167,8 @@ impl Bounds {
                  keepalive later."
         };
         page.row(
-            "spare beats",
-            &spare_beats(self.lease, self.keepalive).to_string(),
+            "may be lost",
+            &tolerated_heartbeat_losses(self.lease, self.keepalive).to_string(),
             &format!(
                 "The number of consecutive heartbeats that may be lost on all paths before a \
                  healthy active node releases its groups. {confirmed}"

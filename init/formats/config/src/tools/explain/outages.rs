@@ -72,7 +72,7 @@ impl Outages {
                 .unwrap_or_default(),
             node,
             cable: if has_other_path && withdrawal.is_none() {
-                Nic::LATE_CARRIER + waits::cable_patience(cluster)
+                Nic::LATE_CARRIER + waits::carrier_delay(cluster)
             } else {
                 node
             },

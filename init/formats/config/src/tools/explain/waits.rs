@@ -72,7 +72,7 @@ pub(super) fn moves_unnoticed(cluster: &Cluster, group: &Group) -> bool {
 }
 
 /// How long a carrier must stay down before groups fail over.
-pub(super) fn cable_patience(cluster: &Cluster) -> core::time::Duration {
+pub(super) fn carrier_delay(cluster: &Cluster) -> core::time::Duration {
     kodo_engine::limits::CUT_OFF.min(cluster.timing.warntime)
 }
 
@@ -120,7 +120,7 @@ fn moved(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
             Show(kodo_engine::limits::PING_SILENCE * bounds.deadtime + cluster.timing.warntime)
         )
     };
-    let patience = cable_patience(cluster);
+    let patience = carrier_delay(cluster);
     let wait = format!("{} + stop + S", ms(patience));
     page.case("The active node's LAN cable is pulled, another path is up", &wait, &lan);
     networks(page, cluster, patience);
@@ -143,7 +143,7 @@ fn explain_unreachable_servers(page: &mut Page, cluster: &Cluster) {
     {
         page.case(
             "A node reaches no server of a balancer or route, and another node does",
-            &format!("up to {} + stop + S", ms(noticed + kodo_engine::limits::SERVERS_NEWS)),
+            &format!("up to {} + stop + S", ms(noticed + kodo_engine::limits::SERVER_STATE_DELAY)),
             "The health checks fail, and the other nodes confirm that theirs do not. Then the group fails over, or the node \
              withdraws its route.",
         );
@@ -320,7 +320,7 @@ fn volumes(page: &mut Page, cluster: &Cluster) {
 }
 
 /// What a mirrored volume needs, if one of its nodes boots without the other.
-fn lonely_volume(cluster: &Cluster) -> &'static str {
+fn volume_without_partner(cluster: &Cluster) -> &'static str {
     let has_witness = cluster.split_brain == SplitBrain::Witness;
     if !cluster.volumes.iter().any(crate::cluster::Volume::is_mirrored) {
         ""
@@ -373,7 +373,7 @@ fn lonely(page: &mut Page, cluster: &Cluster, bounds: &Bounds) {
             "linkwait and initdead, from the end of the kernel's boot.",
         ),
     };
-    page.case(what, &wait, &format!("{why} {end}{}", lonely_volume(cluster)));
+    page.case(what, &wait, &format!("{why} {end}{}", volume_without_partner(cluster)));
 }
 
 /// Explains a split: live nodes do not hear each other.

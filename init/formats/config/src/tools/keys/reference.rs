@@ -6,20 +6,20 @@ use super::{Key, all};
 use crate::cluster::{Cluster, Profile};
 use crate::features::node::network::lines;
 use crate::features::{balancer, proxy};
-use crate::shared::changes::{Takes, time};
+use crate::shared::changes::{ChangeCost, time};
 use crate::shared::secrets;
 use crate::shared::value::Choice as _;
 
 /// Each cost of a change, with its word in doc comments and its explanation.
-const COSTS: [(Takes, &str, &str); 4] = [
-    (Takes::Nothing, "live", "`kodo apply` changes it, and nothing stops"),
+const COSTS: [(ChangeCost, &str, &str); 4] = [
+    (ChangeCost::Nothing, "live", "`kodo apply` changes it, and nothing stops"),
     (
-        Takes::Deploy,
+        ChangeCost::Deploy,
         "deploy",
         "`kodo apply` [restarts the service](../operate/deploys.md), and the later ones of its group. For the built-in web server, the group restarts",
     ),
-    (Takes::Restart, "restart", "`kodo apply` stops the group and starts it again"),
-    (Takes::Images, "image", "it needs [a new image](../operate/upgrading.md)"),
+    (ChangeCost::Restart, "restart", "`kodo apply` stops the group and starts it again"),
+    (ChangeCost::Images, "image", "it needs [a new image](../operate/upgrading.md)"),
 ];
 
 const GUIDE: &str = include_str!("../../../../../../docs/configure/cluster-file.md");
@@ -64,7 +64,7 @@ fn documented_costs_agree_with_the_differences_between_examples() {
         };
         let Some(documented) = keys.iter().find(is_meant).map(change) else { continue };
         let (_, word, _) = COSTS.iter().find(|(takes, ..)| *takes == found.takes).unwrap();
-        let is_builtin = found.takes == Takes::Restart && documented.contains("deploy");
+        let is_builtin = found.takes == ChangeCost::Restart && documented.contains("deploy");
         assert!(documented.contains(word) || is_builtin, "{found}, but documented as {documented}");
         compared += 1;
     }
@@ -162,9 +162,9 @@ A larger body gets the status 413.
 
 #[test]
 fn reference_of_limits_is_current() {
-    use {
-        kodo_engine::limits as engine, kodo_netstack::limits as network, kodo_node::limits as node,
-    };
+    use kodo_engine::limits as engine;
+    use kodo_netstack::limits as network;
+    use kodo_node::limits as node;
     let limits = [
         ("nodes", engine::NODES),
         ("heartbeat paths", engine::PATHS),

@@ -36,23 +36,23 @@ pub(crate) struct ClusterFile {
     /// replaced.
     image: Result<OwnedFd, String>,
     running: Result<OwnedFd, String>,
-    /// The active update, sealed for other nodes.
+    /// The active change, sealed for other nodes.
     for_nodes: Option<OwnedFd>,
-    /// The update on the state partition, while it waits for the reader.
+    /// The change on the state partition, while it waits for the reader.
     stored: Option<(Slots, OwnedFd)>,
     /// The request that the reader works on.
-    reading: Option<UpdateOrigin>,
+    reading: Option<ChangeOrigin>,
     /// The parts that the reader has sent so far.
     parts: Parts,
-    /// The update that the node was asked to stage, until it answers or activates it at once.
+    /// The change that the node was asked to stage, until it answers or activates it at once.
     offered: Option<(Question, Option<Staged>)>,
-    /// The staged update, to be activated when the node does.
+    /// The staged change, to be activated when the node does.
     staged: Option<Staged>,
 }
 
-/// The origin of the update that is being read.
+/// The origin of the change that is being read.
 #[derive(Debug)]
-pub(crate) enum UpdateOrigin {
+pub(crate) enum ChangeOrigin {
     /// From an operator or another node.
     Question(Question),
     /// From this node's disk, which kept what this node ran before it booted. The tables of the
@@ -60,7 +60,7 @@ pub(crate) enum UpdateOrigin {
     Disk(Slots),
 }
 
-/// A request to read an update.
+/// A request to read a change.
 #[derive(Debug)]
 pub(crate) struct Question {
     token: Token,
@@ -74,12 +74,12 @@ pub(crate) struct Question {
 }
 
 impl Question {
-    fn new(token: Token, by: Name, kept: bool, step: Step) -> Question {
-        Question { token, by, kept, step, found: FileRead::default() }
+    fn new(token: Token, by: Name, step: Step) -> Question {
+        Question { token, by, kept: false, step, found: FileRead::default() }
     }
 }
 
-/// What is done with an update once it is read.
+/// What is done with a change once it is read.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Step {
     Compare,
@@ -90,31 +90,31 @@ enum Step {
     Stage,
 }
 
-impl UpdateOrigin {
+impl ChangeOrigin {
     /// By an operator. `stage`: the file is to be staged, not only compared.
-    pub(crate) fn by_operator(token: Token, by: Name, stage: bool) -> UpdateOrigin {
+    pub(crate) fn by_operator(token: Token, by: Name, stage: bool) -> ChangeOrigin {
         let step = if stage { Step::Stage } else { Step::Compare };
-        UpdateOrigin::Question(Question::new(token, by, false, step))
+        ChangeOrigin::Question(Question::new(token, by, step))
     }
 
     /// By an operator who will send the content of its files next.
-    pub(crate) fn announced(token: Token, by: Name) -> UpdateOrigin {
-        UpdateOrigin::Question(Question::new(token, by, false, Step::Announce))
+    pub(crate) fn announced(token: Token, by: Name) -> ChangeOrigin {
+        ChangeOrigin::Question(Question::new(token, by, Step::Announce))
     }
 
     /// An operator's request to compare the running configuration with that of an image which is
     /// about to be installed.
-    pub(crate) fn of_image(token: Token, by: Name) -> UpdateOrigin {
-        UpdateOrigin::Question(Question::new(token, by, false, Step::CompareImage))
+    pub(crate) fn of_image(token: Token, by: Name) -> ChangeOrigin {
+        ChangeOrigin::Question(Question::new(token, by, Step::CompareImage))
     }
 
-    /// By another node, because this one missed the update.
-    pub(crate) fn by_node(token: Token, by: Name) -> UpdateOrigin {
-        UpdateOrigin::Question(Question::new(token, by, true, Step::Stage))
+    /// By another node, because this one missed the change.
+    pub(crate) fn by_node(token: Token, by: Name) -> ChangeOrigin {
+        ChangeOrigin::Question(Question { kept: true, ..Question::new(token, by, Step::Stage) })
     }
 }
 
-/// An update without the node's configuration.
+/// A change without the node's configuration.
 #[derive(Debug)]
 struct Staged {
     active: ActiveConfiguration,
@@ -125,7 +125,7 @@ struct Staged {
     stored_on: Option<String>,
 }
 
-/// The parts of an update for other processes and nodes.
+/// The parts of a change for other processes and nodes.
 #[derive(Debug, Default)]
 struct Parts {
     nodes: Option<OwnedFd>,
@@ -161,47 +161,54 @@ impl ClusterFile {
         Ok(running.as_fd())
     }
 
-    /// Whether the update on the state partition is still to be read.
+    /// Whether the change on the state partition is still to be read.
     pub(crate) fn reads_disk(&self) -> bool {
-        self.stored.is_some() || matches!(self.reading, Some(UpdateOrigin::Disk(_)))
+        self.stored.is_some() || matches!(self.reading, Some(ChangeOrigin::Disk(_)))
     }
 
-    /// Whether an update is being read or staged.
+    /// Whether a change is being read or staged.
     fn is_busy(&self) -> bool {
         self.reading.is_some() || self.offered.is_some()
     }
 }
 
+/// What was done with a change that has been read.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Outcome {
+    Staged,
+    Compared,
+}
+
 impl Pid1 {
-    /// Has the update on the state partition read, as soon as no reader runs.
-    pub(crate) fn read_stored_update(&mut self, slots: Slots, sealed: OwnedFd) {
+    /// Has the change on the state partition read, as soon as no reader runs.
+    pub(crate) fn read_stored_change(&mut self, slots: Slots, sealed: OwnedFd) {
         if self.processes.runs(Process::Reader) || self.changes.cluster_file.is_busy() {
             self.changes.cluster_file.stored = Some((slots, sealed));
         } else {
-            self.read_update(UpdateOrigin::Disk(slots), Some(sealed));
+            self.read_change(ChangeOrigin::Disk(slots), Some(sealed));
         }
     }
 
-    /// Lets a reader read an update.
-    pub(crate) fn read_update(&mut self, asked: UpdateOrigin, sealed: Option<OwnedFd>) {
+    /// Lets a reader read a change.
+    pub(crate) fn read_change(&mut self, asked: ChangeOrigin, sealed: Option<OwnedFd>) {
         let source = match &asked {
-            UpdateOrigin::Question(question) if question.step == Step::CompareImage => {
+            ChangeOrigin::Question(question) if question.step == Step::CompareImage => {
                 Source::Image
             }
-            UpdateOrigin::Question(question) if !question.kept => Source::Operator,
-            // The stored update may revoke the keys of the image.
-            UpdateOrigin::Question(question) if self.awaits_stored_update() => {
+            ChangeOrigin::Question(question) if !question.kept => Source::Operator,
+            // The stored change may revoke the keys of the image.
+            ChangeOrigin::Question(question) if self.awaits_stored_change() => {
                 return self.reply_file(question.token, Err(FileRefused::Busy));
             }
-            UpdateOrigin::Question(_) => Source::Peer,
-            UpdateOrigin::Disk(_) => Source::Disk,
+            ChangeOrigin::Question(_) => Source::Peer,
+            ChangeOrigin::Disk(_) => Source::Disk,
         };
         let begun = match sealed {
             _ if self.changes.cluster_file.is_busy() => Err(FileRefused::Busy),
             Some(sealed) => {
                 let by = match &asked {
-                    UpdateOrigin::Question(question) => question.by.to_string(),
-                    UpdateOrigin::Disk(_) => String::new(),
+                    ChangeOrigin::Question(question) => question.by.to_string(),
+                    ChangeOrigin::Disk(_) => String::new(),
                 };
                 self.ask_reader(source, by, &sealed).map_err(FileRefused::Wrong)
             }
@@ -214,7 +221,7 @@ impl Pid1 {
     }
 
     /// Starts the reader process, and sends it the image's configuration, the running one and the
-    /// `sealed` update. Its answer arrives later, as a message.
+    /// `sealed` change. Its answer arrives later, as a message.
     fn ask_reader(&mut self, source: Source, by: String, sealed: &OwnedFd) -> Result<(), String> {
         let image = self.changes.cluster_file.image.as_ref().map_err(Clone::clone)?;
         let running = self.changes.cluster_file.running.as_ref().map_err(Clone::clone)?;
@@ -226,7 +233,7 @@ impl Pid1 {
         let asked = kodo_sys::seqpacket::pair().and_then(|(ours, theirs)| {
             send(&ours, &ToReader::Image, Some(image.as_fd()))?;
             send(&ours, &setup, Some(running.as_fd()))?;
-            send(&ours, &ToReader::Update(source), Some(sealed.as_fd()))?;
+            send(&ours, &ToReader::ChangeSet(source), Some(sealed.as_fd()))?;
             Ok((ours, theirs))
         });
         let started = asked.and_then(|pair| self.launch(Process::Reader, pair));
@@ -251,7 +258,7 @@ impl Pid1 {
         let (read, running) = match (answer, memory) {
             (FromReader::Read(read), Some(running)) => (*read, running),
             (FromReader::Compared(hash, changes), _)
-                if let UpdateOrigin::Question(question) = &asked =>
+                if let ChangeOrigin::Question(question) = &asked =>
             {
                 let read = FileRead { hash, changes, ..FileRead::default() };
                 return self.reply_file(question.token, Ok(read));
@@ -260,21 +267,25 @@ impl Pid1 {
             _ => return self.refuse(asked, FileRefused::Unread),
         };
         match asked {
-            UpdateOrigin::Question(question) => self.offer(question, read, running),
-            UpdateOrigin::Disk(slots) => {
+            ChangeOrigin::Question(question) => self.offer(question, read, running),
+            ChangeOrigin::Disk(slots) => {
                 let (config, mut staged) = self.staged(read, running);
                 staged.stored_on = self.storage.partition.device();
                 if let Err((_, staged)) = self.begin_with(&config, staged) {
                     // The disk came late: the nodes have formed a cluster with their images' file.
                     let by = Name::try_from("state partition").unwrap_or_default();
-                    self.stage(Question::new(OWN_TOKEN, by, true, Step::Stage), &config, *staged);
+                    self.stage(
+                        Question { kept: true, ..Question::new(OWN_TOKEN, by, Step::Stage) },
+                        &config,
+                        *staged,
+                    );
                 }
                 self.give(Input::StateFound([&slots[0], &slots[1]]));
             }
         }
     }
 
-    /// Separates the node's configuration from the rest of an update.
+    /// Separates the node's configuration from the rest of a change.
     fn staged(&mut self, read: Read, running: OwnedFd) -> (kodo_node::Config, Staged) {
         let staged = Staged {
             active: read.active,
@@ -298,17 +309,17 @@ impl Pid1 {
             self.send_partition();
             return match offered {
                 Some(Err(why)) => {
-                    self.refuse(UpdateOrigin::Question(question), FileRefused::Wrong(why));
+                    self.refuse(ChangeOrigin::Question(question), FileRefused::Wrong(why));
                 }
-                _ => self.answer_file(&question, hash, false),
+                _ => self.answer_file(&question, hash, Outcome::Compared),
             };
         }
         let (config, mut staged) = self.staged(read, running);
         if question.kept {
-            let text = format!("{} has a newer update than this node: {hash:016x}", question.by);
+            let text = format!("{} has a newer change than this node: {hash:016x}", question.by);
             self.note(&Class::INFO, &text);
             match self.begin_with(&config, staged) {
-                Ok(()) => return self.answer_file(&question, hash, true),
+                Ok(()) => return self.answer_file(&question, hash, Outcome::Staged),
                 // Other nodes count on this one already, so it must change together with them.
                 Err((_, back)) => staged = *back,
             }
@@ -316,7 +327,7 @@ impl Pid1 {
         self.stage(question, &config, staged);
     }
 
-    /// Stages an update. If it was applied earlier, also orders the switch to it.
+    /// Stages a change. If it was applied earlier, also orders the switch to it.
     fn stage(&mut self, question: Question, config: &kodo_node::Config, staged: Staged) {
         let hash = staged.active.file;
         let token = question.token;
@@ -331,14 +342,14 @@ impl Pid1 {
         self.give(Input::Stage(token, config));
         let staged = self.changes.cluster_file.staged.as_ref();
         if kept && staged.is_some_and(|staged| staged.active.file == hash) {
-            // The operator who applied the update ordered it for all nodes.
+            // The operator who applied the change ordered it for all nodes.
             let command = Command::Adopt(hash);
             let wish = Request::Command { command, operator };
             self.give(Input::Operator(OWN_TOKEN, wish));
         }
     }
 
-    /// Activates an update at once, which is possible while no other node counts on this one.
+    /// Activates a change at once, which is possible while no other node counts on this one.
     fn begin_with(
         &mut self,
         config: &kodo_node::Config,
@@ -371,7 +382,7 @@ impl Pid1 {
     pub(crate) fn reader_ended(&mut self, why: &str) {
         match self.changes.cluster_file.reading.take() {
             None => {}
-            Some(disk @ UpdateOrigin::Disk(_)) => {
+            Some(disk @ ChangeOrigin::Disk(_)) => {
                 let why = format!("the reader process ended: {why}");
                 self.refuse(disk, FileRefused::Wrong(why));
             }
@@ -382,12 +393,12 @@ impl Pid1 {
             }
         }
         if let Some((slots, sealed)) = self.changes.cluster_file.stored.take() {
-            self.read_stored_update(slots, sealed);
+            self.read_stored_change(slots, sealed);
         }
         self.send_partition();
     }
 
-    /// The node has staged the update, or refused it.
+    /// The node has staged the change, or refused it.
     pub(crate) fn file_staged(&mut self, token: Token, verdict: Result<u64, kodo_node::Unfit>) {
         let Some((question, offered)) = self.changes.cluster_file.offered.take() else {
             panic!("a file that nobody offered was staged");
@@ -395,7 +406,7 @@ impl Pid1 {
         assert!(question.token == token, "one file at a time is offered");
         match verdict {
             Ok(hash) => {
-                self.answer_file(&question, hash, true);
+                self.answer_file(&question, hash, Outcome::Staged);
                 match offered {
                     // Staging the running file removes the staged one. The service files may be
                     // new.
@@ -471,7 +482,7 @@ impl Pid1 {
         self.activate(staged);
     }
 
-    /// Activates an update whose cluster file is active already.
+    /// Activates a change whose cluster file is active already.
     fn activate_alone(&mut self, mut staged: Staged) {
         core::mem::swap(&mut self.plan.duties.services, &mut staged.duties.services);
         core::mem::swap(&mut self.plan.duties.probe, &mut staged.duties.probe);
@@ -479,7 +490,7 @@ impl Pid1 {
         self.activate(staged);
     }
 
-    /// Activates the rest of an update, which needs no agreement between nodes.
+    /// Activates the rest of a change, which needs no agreement between nodes.
     fn activate(&mut self, staged: Staged) {
         let reload = &mut self.changes.cluster_file;
         let ActiveConfiguration { file, number, files, roots, versions, .. } = staged.active;
@@ -505,13 +516,16 @@ impl Pid1 {
         self.processes.try_send_with(Process::Admin, &active, update);
     }
 
-    fn answer_file(&mut self, question: &Question, hash: u64, staged: bool) {
-        self.reply_file(question.token, Ok(FileRead { hash, staged, ..question.found.clone() }));
+    fn answer_file(&mut self, question: &Question, hash: u64, outcome: Outcome) {
+        self.reply_file(
+            question.token,
+            Ok(FileRead { hash, staged: outcome == Outcome::Staged, ..question.found.clone() }),
+        );
     }
 
-    /// Logs why an update is refused, and answers the requester. The tables of the state partition
-    /// no longer wait for this update.
-    fn refuse(&mut self, asked: UpdateOrigin, refused: FileRefused) {
+    /// Logs why a change is refused, and answers the requester. The tables of the state partition
+    /// no longer wait for this change.
+    fn refuse(&mut self, asked: ChangeOrigin, refused: FileRefused) {
         let answer = kodo_api::Error::from(refused.clone());
         let mut lines = answer.error.lines();
         let mut why = lines.next().unwrap_or_default().to_owned();
@@ -520,12 +534,12 @@ impl Pid1 {
             why = format!("{why} {}", lines.next().unwrap_or_default().trim());
         }
         match asked {
-            UpdateOrigin::Question(question) => {
+            ChangeOrigin::Question(question) => {
                 let text = format!("a cluster file of {} is refused: {why}", question.by);
                 self.note(&Class::WARN, &text);
                 self.reply_file(question.token, Err(refused));
             }
-            UpdateOrigin::Disk(slots) => {
+            ChangeOrigin::Disk(slots) => {
                 let text = format!("the cluster file on the state partition is not used: {why}");
                 self.note(&Class::WARN, &text);
                 self.give(Input::StateFound([&slots[0], &slots[1]]));

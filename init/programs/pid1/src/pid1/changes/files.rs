@@ -1,7 +1,7 @@
 //! PID 1's side of the files helper, and the services' certificates that near their end.
 //!
 //! Starts the helper when it is first needed, and relays to it. Owns the order of files and
-//! processes: while the files of an update are being loaded, a node that boots does not join the
+//! processes: while the files of a change are being loaded, a node that boots does not join the
 //! cluster, and no service with files or a new version starts. That wait ends if loading makes no
 //! progress. It also drives each service's [`Reloader`].
 
@@ -14,7 +14,7 @@ use std::time::Duration;
 use kodo_api::{Applied, Install, Reason, Storage};
 use kodo_node::fact::Class;
 use kodo_node::io::{Action, Input, ServiceId, Token};
-use kodo_node::trial::{Caveat, News};
+use kodo_node::trial::{Caveat, TrialInput};
 use kodo_processes::Process;
 use kodo_processes::files::{DISK_TIMEOUT, FromFiles, Report, ToFiles};
 use kodo_processes::probe::Routes;
@@ -32,11 +32,11 @@ const PEER_TIMEOUT: Duration = Duration::from_secs(10);
 
 #[derive(Debug, Default)]
 pub(crate) struct Files {
-    /// Counts the updates that became active.
+    /// Counts the changes that became active.
     serial: u64,
-    /// The plan of the active update, for a restarted helper, and the device that it was read from.
+    /// The plan of the active change, for a restarted helper, and the device that it was read from.
     plan: Option<(OwnedFd, Option<String>)>,
-    /// The services that have files in the active update.
+    /// The services that have files in the active change.
     wanted: Digests,
     /// Set while files are being loaded: the time at which the wait ends without further progress.
     wait_until: Option<Duration>,
@@ -123,7 +123,7 @@ impl Pid1 {
         sent.map_err(|error| format!("the files helper does not accept requests: {error}"))
     }
 
-    /// Hands the plan of an update that has become active to the helper, if there is a plan.
+    /// Hands the plan of a change that has become active to the helper, if there is a plan.
     pub(super) fn activate_files(
         &mut self,
         plan: Option<OwnedFd>,
@@ -150,7 +150,7 @@ impl Pid1 {
     pub(crate) fn transfer(&mut self, token: Token, memory: Option<&OwnedFd>) {
         let sent = match self.processes.state(Process::Files).phase {
             crate::pid1::processes::Phase::Down => {
-                Err("this node does not know the update".to_owned())
+                Err("this node does not know the change".to_owned())
             }
             _ => self.send_to_files(&ToFiles::Transfer(token), memory),
         };
@@ -166,15 +166,15 @@ impl Pid1 {
             FromFiles::Done(token, result) => self.answer_done(token, result),
             FromFiles::Reload(id) => files.request_reload(id),
             FromFiles::Try => self.try_service(memory),
-            FromFiles::Reminder => self.tell_trial(News::Reminder),
-            FromFiles::Cancel => self.tell_trial(News::Cancel),
+            FromFiles::Reminder => self.notify_trial(TrialInput::Reminder),
+            FromFiles::Cancel => self.notify_trial(TrialInput::Cancel),
             FromFiles::Applied(token, result) => self.handle_installed(token, result),
             FromFiles::Report(report) => self.files_reported(report),
             FromFiles::Log(class, text) => self.note(&class, &text),
         }
     }
 
-    /// Sends the active update to a restarted files helper, which has undone any trial by then.
+    /// Sends the active change to a restarted files helper, which has undone any trial by then.
     pub(crate) fn resume_files(&mut self) {
         let Some((plan, read_from)) = &self.changes.files.plan else { return };
         let is_stored = self.changes.cluster_file.active.applied.storage == Storage::Stored;
@@ -306,7 +306,7 @@ impl Pid1 {
                 if result.is_ok() || days.is_some() {
                     self.certificate_seen(ServiceId(id), days);
                 }
-                self.answer_trial(News::Caveat(caveat));
+                self.answer_trial(TrialInput::Caveat(caveat));
             }
             _ => {}
         }
@@ -321,7 +321,7 @@ impl Pid1 {
                 &Class::WARN,
                 &format!("service {}: it ignores its `reload_signal`", setup.name),
             );
-            self.tell_trial(News::SignalIgnored(id));
+            self.notify_trial(TrialInput::SignalIgnored(id));
         }
     }
 

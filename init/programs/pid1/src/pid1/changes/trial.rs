@@ -4,7 +4,7 @@ use std::os::fd::OwnedFd;
 
 use kodo_api::{PeeringTrial, TrialState};
 use kodo_node::io::{Input, ServiceId, Token};
-use kodo_node::trial::{Check, Evidence, Fault, News, Run, Subject, Task};
+use kodo_node::trial::{Check, Evidence, Fault, Run, Subject, Task, TrialInput};
 use kodo_processes::Process;
 use kodo_processes::bgp::ToBgp;
 use kodo_processes::files::{Candidate, Passed, ToFiles};
@@ -35,7 +35,7 @@ impl Pid1 {
     pub(super) fn try_settings(&mut self, staged: &Duties, file: u64) {
         if let Some(rules) = staged.settings.get(&Process::Filter) {
             self.changes.trial.rules.clone_from(rules);
-            self.tell_trial(News::Try(Subject::Filter));
+            self.notify_trial(TrialInput::Try(Subject::Filter));
         }
         // A command stages its file several times.
         let file = kodo_api::hash(file);
@@ -47,9 +47,9 @@ impl Pid1 {
             self.changes.trial.speaker.clone_from(speaker);
             self.changes.trial.peers =
                 Some(PeeringTrial { file, state: TrialState::Running, down: Vec::new() });
-            self.tell_trial(News::Try(Subject::Peers));
+            self.notify_trial(TrialInput::Try(Subject::Peers));
         }
-        self.tell_trial(News::Reminder);
+        self.notify_trial(TrialInput::Reminder);
     }
 
     /// Tries the [`Candidate`] in `memory`.
@@ -69,15 +69,15 @@ impl Pid1 {
         self.changes.trial.candidate = Some(candidate);
         self.changes.trial.check = None;
         self.changes.trial.refusal = None;
-        self.tell_trial(News::Try(subject));
+        self.notify_trial(TrialInput::Try(subject));
     }
 
-    pub(crate) fn tell_trial(&mut self, news: News<'_>) {
+    pub(crate) fn notify_trial(&mut self, news: TrialInput<'_>) {
         self.give(Input::Trial(news));
     }
 
     /// The same while the node's outputs are being carried out.
-    pub(super) fn answer_trial(&mut self, news: News<'_>) {
+    pub(super) fn answer_trial(&mut self, news: TrialInput<'_>) {
         self.node.handle(clock::boottime(), Input::Trial(news));
     }
 
@@ -91,7 +91,10 @@ impl Pid1 {
             }
             Task::Apply(token, Subject::Peers) => {
                 let order = ToBgp::Try(Some(self.changes.trial.speaker.clone()));
-                self.answer_trial(News::Done(token, self.processes.try_send(Process::Bgp, &order)));
+                self.answer_trial(TrialInput::Done(
+                    token,
+                    self.processes.try_send(Process::Bgp, &order),
+                ));
                 self.publish_peerings();
             }
             Task::Apply(token, Subject::Filter) => {
@@ -126,7 +129,7 @@ impl Pid1 {
         let check =
             self.changes.trial.candidate.as_ref().and_then(|candidate| candidate.check.clone());
         let Some(mut check) = check else {
-            return self.answer_trial(News::Checked(token, Check::Absent));
+            return self.answer_trial(TrialInput::Checked(token, Check::Absent));
         };
         let has_volume = check.setup.root.as_ref().is_some_and(|root| root.volume.is_some());
         // The node with the volume has the last word.
@@ -139,7 +142,7 @@ impl Pid1 {
         if !is_sent {
             self.changes.trial.refusal =
                 Some("the node is too busy to run the check command: repeat the command".into());
-            self.answer_trial(News::Checked(token, Check::Failed));
+            self.answer_trial(TrialInput::Checked(token, Check::Failed));
         }
     }
 
@@ -147,7 +150,7 @@ impl Pid1 {
         if let Some(known) = self.changes.trial.check.as_mut().filter(|(own, ..)| *own == token) {
             self.changes.trial.refusal = (check == Check::Failed).then(|| lines.join("\n    "));
             *known = (token, check, lines);
-            self.tell_trial(News::Checked(token, check));
+            self.notify_trial(TrialInput::Checked(token, check));
         }
     }
 
@@ -157,7 +160,7 @@ impl Pid1 {
             let is_done = result.is_ok();
             self.changes.trial.refusal =
                 result.err().map(|why| format!("the installation fails: {why}"));
-            return self.tell_trial(News::Done(token, is_done));
+            return self.notify_trial(TrialInput::Done(token, is_done));
         }
         let candidate = self.changes.trial.candidate.as_ref();
         let versions = candidate.map(|candidate| candidate.versions.clone()).unwrap_or_default();
@@ -168,7 +171,7 @@ impl Pid1 {
             })
             .collect();
         self.try_versions(&versions);
-        self.tell_trial(News::Versions(token, &services));
+        self.notify_trial(TrialInput::Versions(token, &services));
     }
 
     /// Passes on how the peers on trial do.
@@ -176,7 +179,7 @@ impl Pid1 {
         let is_running = |peers: &&mut PeeringTrial| peers.state == TrialState::Running;
         if let Some(peers) = self.changes.trial.peers.as_mut().filter(is_running) {
             peers.down = down;
-            self.tell_trial(News::Peers(evidence));
+            self.notify_trial(TrialInput::Peers(evidence));
         }
     }
 
@@ -208,7 +211,7 @@ impl Pid1 {
     pub(crate) fn undo_files(&mut self, token: Token, why: Option<String>) {
         if !self.processes.try_send(Process::Files, &ToFiles::Undo(token, self.offer_number(), why))
         {
-            self.answer_trial(News::Done(token, true));
+            self.answer_trial(TrialInput::Done(token, true));
         }
     }
 
@@ -223,10 +226,10 @@ impl Pid1 {
             Fault::Refused => self.changes.trial.refusal.take().unwrap_or_default(),
             Fault::Overdue => format!("{} has passed no health check in time", name(id)),
             Fault::Failed(id, failure) => {
-                format!("with the update, {} has failed: {failure}", name(id))
+                format!("with the change, {} has failed: {failure}", name(id))
             }
             Fault::Unhealthy(id, error) => {
-                format!("with the update, {} has failed: health check: {error}", name(id))
+                format!("with the change, {} has failed: health check: {error}", name(id))
             }
             Fault::Unserved => format!(
                 "no server of the route {} takes clients: correct its address, start it first, or \

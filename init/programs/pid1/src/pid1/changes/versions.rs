@@ -1,4 +1,4 @@
-//! Which version each service runs: that of a trial, or else that of the active update.
+//! Which version each service runs: that of a trial, or else that of the active change.
 //!
 //! `plan.duties` has the running versions. A new version takes effect only once its root is
 //! installed, and while the service has no process. So the root, the command and the health check
@@ -10,7 +10,7 @@ use std::mem;
 use kodo_api::Install;
 use kodo_node::fact::Class;
 use kodo_node::io::ServiceId;
-use kodo_node::trial::News;
+use kodo_node::trial::TrialInput;
 use kodo_processes::Process;
 use kodo_processes::files::{ToFiles, Version};
 use kodo_processes::plan::Duties;
@@ -22,21 +22,21 @@ use crate::pid1::Pid1;
 
 #[derive(Debug, Default)]
 pub(super) struct Versions {
-    /// The versions of the active update that do not run, by the services' ids.
+    /// The versions of the active change that do not run, by the services' ids.
     active: BTreeMap<u8, Version>,
     /// The versions on trial, which take precedence over those in `active`.
     tried: BTreeMap<u8, Version>,
-    /// Whether the active update has new versions, which may repair a banned group.
+    /// Whether the active change has new versions, which may repair a banned group.
     lifts_bans: bool,
     /// Whether the files helper has yet to learn which roots it may remove.
     is_unsettled: bool,
 }
 
 impl Pid1 {
-    /// Adopts the service versions of a newly active update. A service whose root changes keeps its
+    /// Adopts the service versions of a newly active change. A service whose root changes keeps its
     /// running version, from `old`, until it restarts.
     pub(super) fn adopt_versions(&mut self, old: &Duties) {
-        self.answer_trial(News::Activated);
+        self.answer_trial(TrialInput::Activated);
         if self.changes.trial.peers.take().is_some() {
             self.publish_peerings();
         }
@@ -142,7 +142,7 @@ impl Pid1 {
             .is_none_or(|path| !path.contains('@'))
     }
 
-    /// Applies a service's new settings before the update is installed, if its root comes from the
+    /// Applies a service's new settings before the change is installed, if its root comes from the
     /// image. The service may then start with outdated files, but not with an outdated password.
     fn use_new_settings(&mut self, id: ServiceId) {
         if let Some(mut version) =
@@ -166,7 +166,7 @@ impl Pid1 {
         }
     }
 
-    /// The version to switch to: the one on trial, or else the active update's once it is
+    /// The version to switch to: the one on trial, or else the active change's once it is
     /// installed.
     fn due_version(&self, id: ServiceId) -> Option<&Version> {
         let is_installed = self.changes.cluster_file.active.applied.install == Install::Done;

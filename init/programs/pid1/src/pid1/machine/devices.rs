@@ -29,7 +29,7 @@ impl Pid1 {
         self.publish_devices();
     }
 
-    /// Sends the list of devices to the admin child.
+    /// Sends the list of devices to the admin process.
     pub(crate) fn publish_devices(&self) {
         if !self.machine.devices.is_empty() {
             let devices = FromNode::Devices(self.machine.devices.clone());
@@ -37,7 +37,7 @@ impl Pid1 {
         }
     }
 
-    /// Lets the machine store the keys in its firmware, by order of an operator.
+    /// Lets the machine store the keys in its firmware, at an operator's command.
     pub(crate) fn enrol(&self, token: Token) {
         let asked = self.changes.cluster_file.running().and_then(|running| {
             let sent = self.processes.send_with(Process::Dev, &ToDev::Enrol(token), Some(running));

@@ -11,7 +11,7 @@ use kodo_processes::console::ToConsole;
 use kodo_processes::spec::Start;
 use kodo_sys::seqpacket;
 
-use crate::pid1::changes::UpdateOrigin;
+use crate::pid1::changes::ChangeOrigin;
 use crate::pid1::processes::Phase;
 use crate::pid1::{OWN_TOKEN, Pid1};
 
@@ -26,10 +26,10 @@ impl Pid1 {
                 self.give(Input::Operator(token, request));
             }
             ToNode::File { token, operator, stage } => {
-                self.read_update(UpdateOrigin::by_operator(token, operator, stage), memory);
+                self.read_change(ChangeOrigin::by_operator(token, operator, stage), memory);
             }
             ToNode::ImageFile { token, operator } => {
-                self.read_update(UpdateOrigin::of_image(token, operator), memory);
+                self.read_change(ChangeOrigin::of_image(token, operator), memory);
             }
             ToNode::Image { token, step } => self.image(token, step, memory.as_ref()),
             ToNode::Volume { token, operator, order } => {
@@ -51,11 +51,11 @@ impl Pid1 {
             ToNode::Renew { token, proxy } => self.renew_certificate(token, proxy.as_str().into()),
             ToNode::Enrol(token) => self.enrol(token),
             ToNode::Offer { token, operator } => {
-                self.read_update(UpdateOrigin::announced(token, operator), memory);
+                self.read_change(ChangeOrigin::announced(token, operator), memory);
             }
             ToNode::Transfer(token) => self.transfer(token, memory.as_ref()),
             ToNode::Handed { token, node } => {
-                self.read_update(UpdateOrigin::by_node(token, node), memory);
+                self.read_change(ChangeOrigin::by_node(token, node), memory);
             }
             ToNode::Stream(process) => self.pass_stream(process, memory.as_ref()),
             ToNode::BalancerList if self.processes.is_idle(Process::Balancer) => {
@@ -91,7 +91,7 @@ impl Pid1 {
 }
 
 impl Pid1 {
-    /// The settings of the admin child, if there is one.
+    /// The settings of the admin process, if there is one.
     pub(crate) fn admin_config(&self) -> Option<AdminConfig> {
         let mut config = self.plan.duties.admin.clone()?;
         config.addresses.extend(self.network.ports.leased());

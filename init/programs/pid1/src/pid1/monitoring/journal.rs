@@ -37,7 +37,7 @@ impl Pid1 {
         }
     }
 
-    /// The admin child has new events for the state partition. They are not read here.
+    /// The admin process has new events for the state partition. They are not read here.
     pub(super) fn journal_changed(&mut self, events: Option<OwnedFd>) {
         if let Some(known) = &mut self.monitoring.journal.events {
             *known = events;

@@ -23,7 +23,7 @@ pub(super) const JOIN: Duration = Duration::from_secs(15);
 pub(super) struct Balancers {
     /// Until when the node waits before it joins.
     joins_at: Option<Duration>,
-    told: Situation,
+    published: Situation,
     /// The link index of the crossover that carries the table.
     crossover: Option<u32>,
 }
@@ -31,7 +31,7 @@ pub(super) struct Balancers {
 impl Balancers {
     pub(super) fn new() -> Balancers {
         let joins_at = Some(clock::boottime() + JOIN);
-        Balancers { joins_at, told: Situation::default(), crossover: None }
+        Balancers { joins_at, published: Situation::default(), crossover: None }
     }
 
     pub(super) fn delays_join(&self) -> bool {
@@ -97,13 +97,13 @@ impl Pid1 {
                 .map(|stranger| (stranger.address.to_string(), stranger.mac.to_string()))
                 .collect(),
         };
-        if situation != balancers.told
+        if situation != balancers.published
             && self
                 .processes
                 .send(Process::Balancer, &ToBalancer::Cluster(situation.clone()))
                 .is_ok()
         {
-            balancers.told = situation;
+            balancers.published = situation;
         }
     }
 
@@ -148,9 +148,9 @@ impl Pid1 {
 
     /// Sets up a restarted helper. The kernel has gone on forwarding without one.
     pub(crate) fn resume_balancer(&mut self) {
-        let Some(Balancers { told, crossover, .. }) = &self.network.balancers else { return };
+        let Some(Balancers { published, crossover, .. }) = &self.network.balancers else { return };
         // First, so that no drained server gets clients for a moment.
-        self.send_to_balancer(&ToBalancer::Cluster(told.clone()));
+        self.send_to_balancer(&ToBalancer::Cluster(published.clone()));
         self.send_to_balancer(&ToBalancer::Setup(self.plan.duties.balancers.clone()));
         if let Some(index) = crossover {
             self.send_to_balancer(&ToBalancer::Crossover(*index));

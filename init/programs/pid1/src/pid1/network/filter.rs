@@ -5,7 +5,7 @@ use std::time::Duration;
 use kodo_api::{ForwardedTable, Reason};
 use kodo_node::fact::Class;
 use kodo_node::io::{Token, VipIndex};
-use kodo_node::trial::News;
+use kodo_node::trial::TrialInput;
 use kodo_processes::Process;
 use kodo_processes::admin::FromNode;
 use kodo_processes::filter::{FromConntrack, FromFilter, ToConntrack, ToFilter};
@@ -38,12 +38,19 @@ impl Filter {
     }
 }
 
+/// What is about to happen to a VIP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Binding {
+    Bound,
+    Removed,
+}
+
 impl Pid1 {
     /// Sends the active file's rules to the filter helper if it lacks them. This is put off while a
     /// stored update, which may have stricter rules, can still be loaded.
     pub(crate) fn renew_filter(&mut self) {
         if self.network.filter.is_behind
-            && !self.awaits_stored_update()
+            && !self.awaits_stored_change()
             && let Some(rules) = self.plan.duties.settings.get(&Process::Filter)
         {
             self.network.filter.is_behind = !self
@@ -79,7 +86,7 @@ impl Pid1 {
         match self.hear(Process::Filter) {
             Some((FromFilter::Loaded(Some(why)), _)) => self.note(&Reason::Rules.raised(), &why),
             Some((FromFilter::Tried(token, is_tried), _)) => {
-                self.tell_trial(News::Done(token, is_tried));
+                self.notify_trial(TrialInput::Done(token, is_tried));
             }
             Some((FromFilter::Loaded(None), _)) | None => {}
         }
@@ -92,10 +99,10 @@ impl Pid1 {
 
     /// Records that a VIP is about to be bound or removed. If this node thereby becomes the gateway
     /// or ceases to be, notifies the conntrack process, or restarts it if that fails.
-    pub(crate) fn update_gateway_role(&mut self, vip: VipIndex, is_bound: bool) {
+    pub(crate) fn update_gateway_role(&mut self, vip: VipIndex, binding: Binding) {
         let was = self.is_gateway();
-        self.network.filter.bound =
-            self.network.filter.bound & !(1 << vip.0) | u128::from(is_bound) << vip.0;
+        self.network.filter.bound = self.network.filter.bound & !(1 << vip.0)
+            | u128::from(binding == Binding::Bound) << vip.0;
         if was != self.is_gateway()
             && !self.processes.try_send(Process::Conntrack, &ToConntrack::Active(!was))
         {

@@ -7,6 +7,7 @@ use kodo_processes::net::{FromNet, Part, ToNet};
 use kodo_sys::link::LinkChange;
 
 use crate::pid1::Pid1;
+use crate::pid1::network::filter::Binding;
 
 impl Pid1 {
     /// Asks the net helper to bind some addresses of a VIP.
@@ -22,8 +23,15 @@ impl Pid1 {
         let addresses = selection.of(addresses.ok_or(ActError::Absent)?).collect();
         self.network.binding = Some(token);
         self.prepare_balancer_takeover(vip);
-        self.update_gateway_role(vip, true);
+        self.update_gateway_role(vip, Binding::Bound);
         let request = ToNet::Bind(token, vip, link, addresses);
+        self.processes.send(Process::Net, &request).map_err(|_| ActError::Overdue)
+    }
+
+    /// Asks the net helper to remove a VIP. The helper knows where its addresses are.
+    pub(crate) fn unbind(&mut self, token: Token, vip: VipIndex) -> Result<(), ActError> {
+        self.update_gateway_role(vip, Binding::Removed);
+        let request = ToNet::Bind(token, vip, 0, Vec::new());
         self.processes.send(Process::Net, &request).map_err(|_| ActError::Overdue)
     }
 

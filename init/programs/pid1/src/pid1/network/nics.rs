@@ -167,7 +167,7 @@ impl Pid1 {
         }
     }
 
-    /// Sends the bonds that have lost members to the admin child.
+    /// Sends the bonds that have lost members to the admin process.
     pub(crate) fn publish_bonds(&self) {
         if self.plan.wires.iter().all(|wire| wire.setup.bond.is_none()) {
             return;

@@ -42,7 +42,7 @@ pub(crate) struct Ports {
     pub(super) lease: Option<Lease>,
     /// When it ends, unless it is renewed.
     pub(super) lease_end: Duration,
-    /// The latest leased address. The admin child listens on it.
+    /// The latest leased address. The admin process listens on it.
     pub(super) leased: Option<std::net::IpAddr>,
     /// Number of frames that the kernel did not accept.
     pub(super) unsent: u32,

@@ -79,10 +79,10 @@ impl Pid1 {
 
     /// Keeps the kernel from taking tasks that wait for a volume or a disk for hung ones. Called
     /// regularly.
-    pub(crate) fn spare_waiting_tasks(&mut self, status: &Status) {
+    pub(crate) fn suspend_hung_task_panic(&mut self, status: &Status) {
         let disks = &mut self.storage.disks;
-        let is_blocked =
-            disks.is_stalled || status.volumes.iter().any(|it| it.copy.asks || it.copy.is_stalled);
+        let is_blocked = disks.is_stalled
+            || status.volumes.iter().any(|it| it.replica.asks || it.replica.is_stalled);
         let was_spared = disks.blocked_at.is_some();
         // The last task may get its turn long after the first.
         let recently = disks.blocked_at.filter(|at| status.uptime < *at + kernel::HUNG_TASK);

@@ -161,7 +161,7 @@ impl Pid1 {
         kodo_api::hash(self.node.boot())
     }
 
-    /// Sends the state of the image to the admin child.
+    /// Sends the state of the image to the admin process.
     pub(crate) fn publish_slots(&mut self) {
         let slots = self.image_status();
         let send = |slots: &Slots| {
@@ -170,7 +170,7 @@ impl Pid1 {
         self.storage.image.published = slots.filter(send);
     }
 
-    /// Carries out a step of an update, by order of an operator.
+    /// Carries out a step of an update, at an operator's command.
     pub(crate) fn image(&mut self, token: Token, step: ImageStep, memory: Option<&OwnedFd>) {
         let message = match step {
             ImageStep::Part(at) => {
@@ -207,7 +207,7 @@ impl Pid1 {
         self.drain();
     }
 
-    /// Answers an operator's order that a helper carried out.
+    /// Answers an operator's command that a helper carried out.
     pub(crate) fn answer_done(&self, token: Token, result: Result<(), String>) {
         self.processes.try_send(Process::Admin, &FromNode::Done { token, result });
     }

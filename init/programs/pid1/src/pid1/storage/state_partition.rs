@@ -70,19 +70,19 @@ impl Pid1 {
         self.node.handle(clock::boottime(), answer);
     }
 
-    /// Tells the files helper where to store updates. The update that is stored there is read
+    /// Tells the files helper where to store changes. The change that is stored there is read
     /// first, so that an older one cannot overwrite it.
     pub(crate) fn send_partition(&mut self) {
         if self.processes.runs(Process::Files) && !self.changes.cluster_file.reads_disk() {
-            // If this fails, the status does not show the update as stored.
+            // If this fails, the status does not show the change as stored.
             let _ = self
                 .send_to_files(&ToFiles::Partition(self.storage.partition.device.clone()), None);
         }
     }
 
-    /// Whether a stored update may still be loaded: the state partition is being read, or the
+    /// Whether a stored change may still be loaded: the state partition is being read, or the
     /// search for it has not ended.
-    pub(crate) fn awaits_stored_update(&self) -> bool {
+    pub(crate) fn awaits_stored_change(&self) -> bool {
         let Partition { found, overdue, .. } = self.storage.partition;
         self.changes.cluster_file.reads_disk()
             || (self.plan.state_partition.is_some() && !found && !overdue)
@@ -116,7 +116,7 @@ impl Pid1 {
                 partition.device = Some(device);
                 let found_before = core::mem::replace(&mut partition.found, true);
                 match kept.filter(|_| !found_before) {
-                    Some(kept) => self.read_stored_update(slots, kept),
+                    Some(kept) => self.read_stored_change(slots, kept),
                     None => self.give(Input::StateFound([&slots[0], &slots[1]])),
                 }
                 self.send_partition();

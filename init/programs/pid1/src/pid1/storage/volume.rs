@@ -42,7 +42,7 @@ impl Pid1 {
             let plan = &self.plan;
             let secrets = self.plan.duties.secrets.clone();
             let setup = ToVolume::Setup(plan.volumes.clone(), secrets, plan.heartbeat.clone());
-            // If this fails, no copy can be used, and the node logs that.
+            // If this fails, no replica can be used, and the node logs that.
             volumes.begun = self.processes.send(Process::Volume, &setup).is_ok();
         }
     }
@@ -100,7 +100,7 @@ impl Pid1 {
             return;
         };
         let all = (0..).map(VolumeId).zip(&self.plan.volumes).zip(&mut volumes.situations);
-        for ((id, setup), told) in all {
+        for ((id, setup), published) in all {
             let Some(VolumeSetup { name, .. }) = setup else { continue };
             let member = status.members.iter().find(|member| member.name == name.as_str());
             let group = member.and_then(|member| status.groups.get(usize::from(member.group)));
@@ -111,15 +111,15 @@ impl Pid1 {
                 is_elsewhere: elsewhere.is_some(),
                 is_served_elsewhere: elsewhere.is_some_and(|group| !group.runs_on.is_empty()),
             };
-            if situation != *told
+            if situation != *published
                 && self.processes.try_send(Process::Volume, &ToVolume::Situation(id, situation))
             {
-                *told = situation;
+                *published = situation;
             }
         }
     }
 
-    /// Passes on an operator's order.
+    /// Passes on an operator's command.
     pub(crate) fn volume_order(&mut self, token: Token, operator: &str, order: &VolumeOrder) {
         let name = order.volume.as_str();
         let action = order.action;
@@ -131,7 +131,7 @@ impl Pid1 {
             Some(id) if action == VolumeAction::Vouch && !silent(id) => {
                 "vouch is for a mirrored volume whose other node is powered off: not while its heartbeats arrive, or the witness votes for it"
             }
-            Some(id) if self.send_to_volumes(&ToVolume::Obey(token, id, action)) => {
+            Some(id) if self.send_to_volumes(&ToVolume::OperatorCommand(token, id, action)) => {
                 let action = format!("{action:?}").to_lowercase();
                 return self
                     .note(&Class::INFO, &format!("operator {operator}: volume {name} {action}"));
@@ -179,7 +179,7 @@ impl Pid1 {
         if let Some(volumes) = &self.storage.volumes
             && let Some(question) = volumes.questions.get(usize::from(id.0))
         {
-            // If the helper takes no requests, the copy here stays as it is, which is safe.
+            // If the helper takes no requests, the replica here stays as it is, which is safe.
             let _ = self.processes.send(Process::Volume, &ToVolume::GoAlone(id, *question));
         }
     }
@@ -200,7 +200,7 @@ impl Pid1 {
             FromVolume::Facts(id, facts) => self.give(Input::Volume(id, facts)),
             FromVolume::Hold(id, wanted) => self.give(Input::Hold(id, wanted)),
             FromVolume::Done(token, result) => self.give(Input::Done(token, result)),
-            FromVolume::Obeyed(token, result) => self.answer_done(token, result),
+            FromVolume::CommandDone(token, result) => self.answer_done(token, result),
             FromVolume::Line(line) => {
                 attached.into_iter().for_each(|descriptor| self.line_ready(line, descriptor));
             }

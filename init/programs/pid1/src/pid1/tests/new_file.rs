@@ -1,7 +1,7 @@
 //! A new cluster file on its way through the loop: from an operator, another node or the disk.
 
 use kodo_api::{Applied, Install};
-use kodo_config::Update;
+use kodo_config::ChangeSet;
 use kodo_config::files::File;
 use kodo_node::io::{Action, ServiceId};
 use kodo_processes::files::{Candidate, FromFiles, Report, ToFiles};
@@ -23,7 +23,7 @@ impl Bench {
         Channel::from_fd(request.unwrap().1.unwrap())
     }
 
-    /// Sends a file as the admin child does.
+    /// Sends a file as the admin process does.
     fn send(&mut self, admin: &Channel, token: u32, sealed: &[u8]) {
         let memory = memory(sealed);
         let file = relay::ToNode::File {
@@ -77,9 +77,12 @@ fn a_file_passes_through_unread_and_everybody_goes_over_to_it_at_once() {
     assert_eq!(verdict(&sent.admin), Some(Err(kodo_api::FileRefused::Busy)));
     let _reader = read(sent.reader);
     bench.turn();
-    let told = verdict(&sent.admin).unwrap().unwrap();
-    assert_eq!((told.hash, told.staged), (hash, true));
-    assert_eq!(told.changes, ["admin token ada: gone, was valid", "admin token bob: new, valid"]);
+    let published = verdict(&sent.admin).unwrap().unwrap();
+    assert_eq!((published.hash, published.staged), (hash, true));
+    assert_eq!(
+        published.changes,
+        ["admin token ada: gone, was valid", "admin token bob: new, valid"]
+    );
     assert!(next::<ToSvc>(&bench.svc).is_none(), "nothing changed yet");
 
     bench.pid1.adopted(hash);
@@ -99,9 +102,9 @@ fn a_file_passes_through_unread_and_everybody_goes_over_to_it_at_once() {
     let (config, engine): relay::Setup = kodo_processes::channel::memory::decode(setup).unwrap();
     assert_eq!(config.tokens[0].name, "bob");
     assert!(engine.keys.is_empty(), "the child gets no key");
-    // Other nodes of this image get the update from the admin child.
+    // Other nodes of this image get the change from the admin process.
     let Some((relay::FromNode::Active(active), Some(kept))) = next(admin) else {
-        panic!("no update for others");
+        panic!("no change for others");
     };
     assert_eq!((active.file, active.number), (hash, 1));
 
@@ -118,21 +121,23 @@ fn a_file_passes_through_unread_and_everybody_goes_over_to_it_at_once() {
 #[test]
 fn new_pages_alone_are_served_at_once() {
     let text = format!(
-        "{CLUSTER}[[service]]\nname = \"web\"\nkind = \"builtin\"\nport = 80\nfiles = \"site\"\n\
-         [[group]]\nname = \"www\"\nmembers = [\"web\"]\n"
+        "{}[[service]]\nname = \"web\"\nkind = \"builtin\"\nport = 80\nfiles = \"site\"\n\
+         [[group]]\nname = \"www\"\nmembers = [\"web\"]\n",
+        *CLUSTER
     );
     let mut bench = Bench::of(&text, None);
     bench.pid1.changes.cluster_file.active.files = [("web".to_owned(), 1)].into();
     let admin = bench.admin();
     let (bundle, cluster) = gathered(&text);
     let page = File { path: "index.html".to_owned(), mode: 0o644, content: b"new".to_vec() };
-    let update = Update { number: Some(4), bundle, files: [("web".to_owned(), vec![page])].into() };
+    let update =
+        ChangeSet { number: Some(4), bundle, files: [("web".to_owned(), vec![page])].into() };
     let sealed = update.seal(&cluster.keys[0], &[cluster.file_hash()], [1; 12]);
     bench.send(&admin, 7, &sealed.unwrap());
     let _reader = read(bench.child(Process::Reader));
     bench.turn();
-    let told = verdict(&admin).unwrap().unwrap();
-    assert_eq!(told.changes, ["service web: files differ (1 in all)"]);
+    let published = verdict(&admin).unwrap().unwrap();
+    assert_eq!(published.changes, ["service web: files differ (1 in all)"]);
     let files = bench.files_helper();
     assert!(matches!(next(&files), Some((ToFiles::Activate { serial: 1, .. }, Some(_)))));
     assert!(next::<ToSvc>(&bench.svc).is_none(), "nothing else changed");
@@ -209,7 +214,7 @@ fn check_that_ends_after_its_subject_was_removed_raises_no_fault() {
 
     let service =
         "[[service]]\nname = 'web'\nkind = 'builtin'\n[[group]]\nname = 'www'\nmembers = ['web']";
-    let mut bench = Bench::of(&format!("{CLUSTER}{service}"), None);
+    let mut bench = Bench::of(&format!("{}{service}", *CLUSTER), None);
     bench.pid1.set_fault(Reason::Bmc, "node2", Some("no answer"));
     bench.pid1.set_fault(Reason::ServiceFailing, "web", Some("it exits"));
     assert!(bench.pid1.faults.has(Reason::ServiceFailing, "web"));
@@ -260,7 +265,7 @@ fn a_node_begins_with_the_file_that_its_disk_kept() {
     let text =
         with_disk().replace("6578616d", "00112233").replace("name = \"ada\"", "name = \"bob\"");
     let (bundle, next_file) = gathered(&text);
-    let update = Update { number: Some(1), bundle, files: std::collections::BTreeMap::new() };
+    let update = ChangeSet { number: Some(1), bundle, files: std::collections::BTreeMap::new() };
     let sealed = update.keep(&image.keys[0], image.file_hash(), [1; 12]);
     for (sealed, begins) in [(sealed.unwrap(), true), (b"damaged".to_vec(), false)] {
         let (mut bench, disk) = Bench::with_disk();
@@ -280,12 +285,12 @@ fn a_node_begins_with_the_file_that_its_disk_kept() {
     }
 }
 
-/// An update for nodes of the image with a state partition, as nodes keep it.
+/// A change for nodes of the image with a state partition, as nodes keep it.
 fn kept(number: u64, operator: &str) -> (Vec<u8>, u64) {
     let (_, image) = gathered(&with_disk());
     let (bundle, file) = gathered(&with_disk().replace("\"ada\"", &format!("{operator:?}")));
     let sealed =
-        Update::without_files(number, &bundle).keep(&image.keys[0], image.file_hash(), [1; 12]);
+        ChangeSet::without_files(number, &bundle).keep(&image.keys[0], image.file_hash(), [1; 12]);
     (sealed.unwrap(), file.file_hash())
 }
 
@@ -295,7 +300,7 @@ fn offer_as_peer(bench: &mut Bench, admin: &Channel, sealed: &[u8]) {
     bench.turn();
 }
 
-/// Hands an update over to a node whose disk is late.
+/// Hands a change over to a node whose disk is late.
 fn hand_over(bench: &mut Bench, admin: &Channel, sealed: &[u8]) -> Channel {
     bench.pid1.storage.partition.overdue = true;
     offer_as_peer(bench, admin, sealed);

@@ -60,7 +60,7 @@ fn status() -> Status {
         holdup: None,
         lease_margin: None,
         gate: true,
-        illness: heapless::String::new(),
+        health_cause: heapless::String::new(),
         reachable: true,
         volumes: Vec::new(),
         strangers: Vec::new(),
@@ -162,7 +162,7 @@ fn the_screen_tells_what_is_left_alone_and_what_waits() {
     itself.standby = true;
     itself.quarantined = false;
     itself.health = Health::Red;
-    status.illness =
+    status.health_cause =
         heapless::String::try_from("acpitz has 97 C, its limit is 95 C (hot 95 C)").unwrap();
     status.nodes.insert(0, itself);
     let mut cache = status.groups[0].clone();

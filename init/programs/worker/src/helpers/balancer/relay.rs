@@ -22,7 +22,7 @@ use super::recent::Recent;
 use super::rules::UDP;
 use super::table::{self, Service, Table};
 use super::transfer::{Control, Transfer};
-use super::{KEY_PEERS, PATIENCE, seconds};
+use super::{KEY_PEERS, TIMEOUT, seconds};
 
 /// The UDP ports of the nodes' reports, of [`Control`], and of the sending daemon.
 const REPORT_PORT: u16 = SYNC_PORT + 1;
@@ -74,7 +74,7 @@ pub(super) struct Relay {
 
 /// What has happened in one turn.
 #[derive(Debug, Default)]
-pub(super) struct News {
+pub(super) struct TurnEvents {
     /// The connections before [`Relay::flush`] have been sent.
     pub(super) flushed: bool,
     /// The number of answers to [`Relay::ask_for_confirmation`].
@@ -151,7 +151,7 @@ impl Relay {
     /// and opens this process's sockets there.
     pub(super) fn connect(&mut self, ipvs: &mut Ipvs, poller: &Poller, link: u32) -> Result<()> {
         self.crossover = None;
-        let links = inventory::links(&mut Route::open(PATIENCE)?)?;
+        let links = inventory::links(&mut Route::open(TIMEOUT)?)?;
         let found = links.iter().find(|known| known.state.index == link);
         let name = &found.ok_or(std::io::ErrorKind::NotFound)?.name;
         ipvs.start_daemon(Daemon::Receiver, name, SYNC_PORT, self.id)?;
@@ -178,7 +178,7 @@ impl Relay {
     }
 
     /// Makes the sending daemon send the connections that it holds back, by opening enough filler
-    /// connections to fill its datagram. [`News::flushed`] reports the result.
+    /// connections to fill its datagram. [`TurnEvents::flushed`] reports the result.
     pub(super) fn flush() -> Result<()> {
         let clients = (0..FILLERS).map(|_| UdpSocket::bind((Ipv4Addr::LOCALHOST, 0)));
         let clients = clients.collect::<Result<Vec<_>>>()?;
@@ -210,8 +210,8 @@ impl Relay {
     /// Handles the waiting datagrams: forwards the local daemon's messages to the crossover,
     /// records the connections of all nodes, and acknowledges the parts of a transfer. `request` is
     /// the number of this node's request for the table.
-    pub(super) fn exchange(&mut self, now: Duration, request: u64) -> News {
-        let mut news = News::default();
+    pub(super) fn exchange(&mut self, now: Duration, request: u64) -> TurnEvents {
+        let mut news = TurnEvents::default();
         let second = seconds(now);
         for _ in 0..BATCH {
             let Ok(length) = self.own.recv(&mut self.buffer) else { break };

@@ -17,7 +17,7 @@ use kodo_settings::network::Mac;
 use kodo_sys::netlink::Route;
 use kodo_sys::{Result, inventory};
 
-use super::{Helper, PATIENCE, rules};
+use super::{Helper, TIMEOUT, rules};
 use crate::helpers::unknown_servers;
 
 impl Helper {
@@ -137,7 +137,7 @@ impl Helper {
             return Ok(Vec::new());
         }
         let neighbours =
-            Route::open(PATIENCE).and_then(|mut route| inventory::neighbours(&mut route));
+            Route::open(TIMEOUT).and_then(|mut route| inventory::neighbours(&mut route));
         let mut found = Vec::new();
         for neighbour in neighbours.unwrap_or_default() {
             let server = neighbour.address;

@@ -219,7 +219,7 @@ impl Rules {
             wanted.extend(errors.filter(|_| balancer.schedule == "mh"));
         }
         if wanted != self.marks {
-            nftables::mark(&wanted, super::PATIENCE)?;
+            nftables::mark(&wanted, super::TIMEOUT)?;
             self.marks = wanted;
         }
         Ok(())

@@ -27,7 +27,7 @@ const FILE: &str = "/run/bird/bird.conf";
 const OWN: &str = "/run/bird/own";
 const SOCKET: &str = "/run/bird/own/control";
 /// Time for its start, and for an answer.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// Bytes of an answer.
 const ANSWER: u64 = 16 * 1024;
 
@@ -110,7 +110,7 @@ impl Bird {
         }
         write_configuration(configuration)?;
         let process = Process(Some(spawn()?));
-        let until = clock::boottime() + PATIENCE;
+        let until = clock::boottime() + TIMEOUT;
         let control = loop {
             match UnixStream::connect(SOCKET) {
                 Ok(control) => break control,
@@ -123,7 +123,7 @@ impl Bird {
 
     /// Takes over a new connection to the control socket, and reads BIRD's greeting.
     fn greet(process: Process, control: UnixStream) -> Result<Bird> {
-        control.set_read_timeout(Some(PATIENCE))?;
+        control.set_read_timeout(Some(TIMEOUT))?;
         let mut bird = Bird { _process: process, control: BufReader::new(control) };
         bird.read_reply().map(|_greeting| bird)
     }

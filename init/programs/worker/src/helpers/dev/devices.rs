@@ -1,4 +1,4 @@
-//! Lists the network cards and disk controllers of this machine with their drivers.
+//! Lists the NICs and disk controllers of this machine with their drivers.
 
 use std::fs;
 use std::path::Path;

@@ -1,4 +1,4 @@
-//! An update that an operator has announced: receives its content, and installs it for the node's
+//! A change that an operator has announced: receives its content, and installs it for the node's
 //! trial.
 //!
 //! The node decides on that trial. This helper only carries out its steps, and keeps the results.
@@ -16,17 +16,17 @@ use kodo_processes::files::{Candidate, FromFiles, Passed};
 use kodo_sealed::transfer::Trial;
 use kodo_sys::{Result, clock};
 
-use super::{Helper, Update, site};
+use super::{ChangeSet, Helper, site};
 use crate::helpers::files::plan::{Delivery, Plan};
 
-/// Time without a request after which the content is dropped. Until then the update can still
+/// Time without a request after which the content is dropped. Until then the change can still
 /// become active, which may have to wait for services to stop.
 const EXPIRED: Duration = Duration::from_secs(30 * 60);
 /// The directory of the root in which a check command runs.
 const STAGED: &str = "staged";
 
 pub(super) struct Offer {
-    pub(super) update: Update,
+    pub(super) update: ChangeSet,
     /// Why this node cannot take the files.
     pub(super) refusal: Option<String>,
     /// The time of the operator's latest request.
@@ -38,7 +38,7 @@ pub(super) struct Offer {
 }
 
 impl Offer {
-    pub(super) fn new(update: Update, refusal: Option<String>) -> Offer {
+    pub(super) fn new(update: ChangeSet, refusal: Option<String>) -> Offer {
         let asked_at = clock::boottime();
         Offer { update, refusal, asked_at, tried: BTreeMap::new(), failure: None }
     }
@@ -68,7 +68,7 @@ impl Plan {
 }
 
 impl Helper {
-    /// Checks that the offered update fits into memory and onto the state partition, and creates
+    /// Checks that the offered change fits into memory and onto the state partition, and creates
     /// its roots once all content has arrived. After an error, the offer stays refused.
     pub(super) fn prepare_offer(&mut self) -> Result<()> {
         let has_grown =
@@ -78,7 +78,7 @@ impl Helper {
         }
         let is_short = |offer: &Offer| has_grown && self.check_memory(&offer.update).is_err();
         if self.offer.as_ref().is_some_and(is_short)
-            && self.active.as_mut().is_some_and(Update::drop_spare)
+            && self.active.as_mut().is_some_and(ChangeSet::drop_spare)
         {
             self.collect_garbage();
         }
@@ -99,7 +99,7 @@ impl Helper {
     /// Starts the trial of a service, unless it has begun or must wait. Returns its state.
     pub(super) fn try_service(&mut self, service: &str) -> Result<Trial> {
         let offer =
-            self.offer.as_mut().ok_or_else(|| Error::other("the update is active already"))?;
+            self.offer.as_mut().ok_or_else(|| Error::other("the change is active already"))?;
         let plan = Arc::clone(&offer.update.plan);
         let delivery = plan.services.iter().find(|planned| planned.service == service);
         let delivery = delivery.ok_or_else(|| Error::other(format!("{service} has no files")))?;
@@ -134,7 +134,7 @@ impl Helper {
         }
         let active = site.map(|site| &site.active);
         let has_new_files = delivery.listing.as_ref().is_some_and(|new| Some(new) != active);
-        // Without the active update's roots there is nothing to return to.
+        // Without the active change's roots there is nothing to return to.
         let versions = plan.tried_with(delivery).filter(|_| self.applied.install == Install::Done);
         Ok(Candidate {
             offer: self.offers,
@@ -149,7 +149,7 @@ impl Helper {
     pub(super) fn apply(&mut self, id: ServiceId) -> Result<()> {
         let offer = self.offer.as_ref().filter(|offer| offer.tried.get(&id) == Some(&None));
         let plan = offer.map(|offer| Arc::clone(&offer.update.plan));
-        let plan = plan.ok_or_else(|| Error::other("another update has replaced this one"))?;
+        let plan = plan.ok_or_else(|| Error::other("another change has replaced this one"))?;
         for own in plan.services.iter().filter(|delivery| delivery.id == id) {
             for delivery in plan.tried_with(own) {
                 self.install(&delivery.directory, delivery.listing.as_ref())?;
@@ -187,14 +187,14 @@ impl Helper {
         }
     }
 
-    /// Installs the files of the active update in all roots.
+    /// Installs the files of the active change in all roots.
     pub(super) fn restore_all(&mut self) {
         for directory in self.sites.keys().cloned().collect::<Vec<_>>() {
             self.restore(&directory);
         }
     }
 
-    /// Reinstalls the files of the active update in a root, and logs a change or a failure.
+    /// Reinstalls the files of the active change in a root, and logs a change or a failure.
     fn restore(&mut self, directory: &str) {
         let service = directory.split('@').next().unwrap_or_default();
         match self.install(directory, None) {

@@ -12,7 +12,7 @@ use super::Helper;
 use crate::helpers::files::plan::{Delivery, Plan};
 
 impl Helper {
-    /// Has the files of the update that was found on this device read.
+    /// Has the files of the change that was found on this device read.
     pub(super) fn load(&mut self, device: String, plan: &Arc<Plan>) {
         self.persistence.load(self.host.devices.join(&device), plan);
         self.partition = Some(device);
@@ -46,7 +46,7 @@ impl Helper {
         }
     }
 
-    /// Has the active update written to the state partition, if that is due.
+    /// Has the active change written to the state partition, if that is due.
     pub(super) fn keep(&mut self, plan: &Arc<Plan>) {
         let (Some(device), Some(active), false) = (&self.partition, &self.active, self.written)
         else {
@@ -62,7 +62,7 @@ impl Helper {
         self.disk_answered(0);
     }
 
-    /// The active update is on the state partition.
+    /// The active change is on the state partition.
     pub(super) fn stored(&mut self) {
         let is_left_out = |delivery: &&Delivery| {
             let sites = self.sites.get(&delivery.directory).zip(self.sites.get(&delivery.service));
@@ -72,13 +72,13 @@ impl Helper {
         match self.active.iter().flat_map(|active| &active.plan.services).find(is_left_out) {
             None => self.set_storage(Storage::Stored),
             Some(Delivery { service, .. }) => self.storage_failed(format!(
-                "the update did not include the files of {service}; apply it with a current `kodo`"
+                "the change did not include the files of {service}; apply it with a current `kodo`"
             )),
         }
     }
 
     pub(super) fn storage_failed(&mut self, why: String) {
-        self.log(Class::WARN, format!("the update is not kept through a power loss: {why}"));
+        self.log(Class::WARN, format!("the change is not kept through a power loss: {why}"));
         self.applied.storage = Storage::Failed;
         self.applied.storage_error = why;
     }

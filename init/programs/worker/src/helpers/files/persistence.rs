@@ -1,4 +1,4 @@
-//! Writes the active update to the state partition, and reads its files back after a boot.
+//! Writes the active change to the state partition, and reads its files back after a boot.
 //!
 //! Runs in a thread of its own, so a disk that hangs does not prevent changes.
 
@@ -71,7 +71,7 @@ impl Persistence {
         let _ = self.jobs.send((Job::Load, device, Arc::clone(plan)));
     }
 
-    /// Stores an update with the first files, and with the second if they fit. Answered by
+    /// Stores a change with the first files, and with the second if they fit. Answered by
     /// `Event::Writing` for each piece, and `Event::Kept`.
     pub(super) fn keep(&self, device: PathBuf, plan: &Arc<Plan>, files: [Vec<Range>; 2]) {
         let _ =
@@ -134,7 +134,7 @@ fn keep(
     )))
 }
 
-/// The most pages that an update with these files takes.
+/// The most pages that a change with these files takes.
 pub(super) fn pages(plan: &Plan, files: &[Range]) -> u64 {
     let bytes = |piece: Vec<Range>| {
         piece.iter().map(|range| range.length + OVERHEAD).sum::<u64>() + OVERHEAD

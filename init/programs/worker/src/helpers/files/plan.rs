@@ -7,7 +7,7 @@ use kodo_processes::svc::CheckSetup;
 use kodo_sealed::files::{Entry, File, Listing};
 use serde::{Deserialize, Serialize};
 
-/// The part of an update that concerns the files helper.
+/// The part of a change that concerns the files helper.
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct Plan {
     /// Seals the content of the files.
@@ -16,11 +16,11 @@ pub(crate) struct Plan {
     pub(crate) began_at: u64,
     /// The services that have something to install or to try.
     pub(crate) services: Vec<Delivery>,
-    /// Whether the content travels and is stored apart from the update.
+    /// Whether the content travels and is stored apart from the change.
     pub(crate) listed: bool,
-    /// Content that came with the update itself.
+    /// Content that came with the change itself.
     pub(crate) inline: Vec<File>,
-    /// The sealed update for the state partition. Empty on a node that has none.
+    /// The sealed change for the state partition. Empty on a node that has none.
     pub(crate) sealed: Vec<u8>,
     /// The same with the cluster file alone, for a partition that is too small.
     pub(crate) sealed_without_files: Vec<u8>,
@@ -35,7 +35,7 @@ pub(crate) struct Delivery {
     pub(crate) group: Option<usize>,
     /// The name of its root's directory: `SERVICE` for the image's version, else `SERVICE@HASH`.
     pub(crate) directory: String,
-    /// The value of `directory` before this update.
+    /// The value of `directory` before this change.
     pub(crate) previous: String,
     /// The index of its root; `None` if the service uses the root from the image.
     pub(crate) index: Option<Entry>,
@@ -53,7 +53,7 @@ pub(crate) struct Delivery {
     /// `None` if the service keeps the files that it has.
     pub(crate) listing: Option<Listing>,
     pub(crate) check: Option<CheckSetup>,
-    /// Whether the running service can try new files: it has a health check, and the update changes
+    /// Whether the running service can try new files: it has a health check, and the change changes
     /// neither that nor how it is started.
     pub(crate) can_reload: bool,
 }

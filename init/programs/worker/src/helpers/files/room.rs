@@ -1,4 +1,4 @@
-//! Whether an update fits into memory, and onto the state partition.
+//! Whether a change fits into memory, and onto the state partition.
 
 use std::fs;
 use std::io::{Error, ErrorKind};
@@ -8,8 +8,8 @@ use kodo_sys::Result;
 use kodo_sys::beneath::Beneath;
 use kodo_sys::disk::PAGE;
 
-use super::update::Update;
 use super::{Helper, persistence};
+use crate::helpers::files::change_set::ChangeSet;
 use crate::helpers::state_partition::record;
 
 /// Bytes of memory that new files must leave to the services and the node. On a small node it is
@@ -18,15 +18,15 @@ const RESERVE: u64 = 24 << 20;
 const BY_IMAGE: &str = "build an image, and install it with `kodo update`";
 
 impl Helper {
-    /// Fails if the missing content of an update does not fit into memory.
-    pub(super) fn check_memory(&self, update: &Update) -> Result<()> {
+    /// Fails if the missing content of a change does not fit into memory.
+    pub(super) fn check_memory(&self, update: &ChangeSet) -> Result<()> {
         let needed = self.store.missing(&update.wanted).map(|range| in_memory(range.length));
         require_memory(needed.sum(), free_memory(self.store.directory())?)
     }
 
-    /// Fails if an update with roots does not fit onto the state partition. Storing only its
+    /// Fails if a change with roots does not fit onto the state partition. Storing only its
     /// cluster file would be useless without the roots.
-    pub(super) fn check_partition(&self, update: &Update) -> Result<()> {
+    pub(super) fn check_partition(&self, update: &ChangeSet) -> Result<()> {
         let has_roots = update.plan.services.iter().any(|service| service.index.is_some());
         let Some(device) = self.partition.as_ref().filter(|_| has_roots) else { return Ok(()) };
         // Unlike the device, sysfs answers while the disk hangs. It counts sectors of 512 bytes.

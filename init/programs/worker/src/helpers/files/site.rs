@@ -39,7 +39,7 @@ pub(super) struct Site {
     installed: BTreeMap<String, Id>,
     /// The files that the image has.
     pub(super) image: Listing,
-    /// The files of the active update. Others are installed only during a trial.
+    /// The files of the active change. Others are installed only during a trial.
     pub(super) active: Listing,
 }
 

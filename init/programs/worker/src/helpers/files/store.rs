@@ -18,7 +18,7 @@ use kodo_sys::Result;
 /// The extension of a file that is not verified yet.
 const PARTIAL: &str = "part";
 
-/// The distinct files of an update.
+/// The distinct files of a change.
 pub(super) type Wanted = BTreeMap<Id, Entry>;
 
 pub(super) struct Store {

@@ -10,7 +10,7 @@ use super::site::{self, Site};
 use super::{Helper, root};
 
 impl Helper {
-    /// Creates the missing directories of an update whose content is complete.
+    /// Creates the missing directories of a change whose content is complete.
     pub(super) fn create_versions(&mut self, plan: &Plan) -> Result<()> {
         for delivery @ Delivery { service, directory, .. } in &plan.services {
             if !self.sites.contains_key(directory) {
@@ -45,7 +45,7 @@ impl Helper {
         Ok(site)
     }
 
-    /// Removes the directories that belong neither to the image nor to an update, and are not
+    /// Removes the directories that belong neither to the image nor to a change, and are not
     /// `used`.
     pub(super) fn remove_versions(&mut self, used: &[String]) -> Result<()> {
         let updates = self.active.iter().chain(self.offer.iter().map(|offer| &offer.update));

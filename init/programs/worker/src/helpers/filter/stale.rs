@@ -9,7 +9,7 @@ use kodo_settings::filter::{FORWARDED, Translations};
 use kodo_sys::Result;
 use kodo_sys::conntrack::{Entry, TCP, Table, Tuple};
 
-const PATIENCE: Duration = Duration::from_secs(30);
+const TIMEOUT: Duration = Duration::from_secs(30);
 
 /// Whether the new rules translate a flow's destination or source differently from the old ones,
 /// and its entry does not match them. `both` is `[old, new]`.
@@ -29,9 +29,9 @@ fn is_stale(flow: Tuple, entry: &Entry, both: [&Translations; 2]) -> bool {
 pub(super) fn remove(old: &Translations, new: &Translations) -> Result<()> {
     // A node without a standby has no spacers yet. Adding fails only while the table is full.
     let _ = crate::conntrack::add_spacers();
-    let mut table = Table::open(PATIENCE)?;
+    let mut table = Table::open(TIMEOUT)?;
     let mut result = Ok(());
-    Table::open(PATIENCE)?.dump(0, |(flow, entry)| {
+    Table::open(TIMEOUT)?.dump(0, |(flow, entry)| {
         if flow.protocol != TCP
             && entry.is_some_and(|entry| is_stale(flow, &entry, [old, new]))
             && result.is_ok()

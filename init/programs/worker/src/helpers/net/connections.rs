@@ -10,7 +10,7 @@ use kodo_processes::channel::Link;
 use kodo_processes::net::FromNet;
 use kodo_sys::{clock, sockets};
 
-use super::PATIENCE;
+use super::TIMEOUT;
 use crate::helpers::Index;
 
 /// The pause before each look. The first one lets the last SYNs arrive.
@@ -26,7 +26,7 @@ fn spawn(task: impl FnOnce() + Send + 'static) {
 
 /// After a failure, the connections last until their programs' timeouts.
 pub(super) fn reset(addresses: Vec<IpAddr>) {
-    spawn(move || _ = sockets::reset(&addresses, PATIENCE));
+    spawn(move || _ = sockets::reset(&addresses, TIMEOUT));
 }
 
 /// Answers `token` when no request is under way. Without an answer, the node goes on by itself.
@@ -42,11 +42,11 @@ pub(super) fn drain(mut pid1: Link, token: Token, addresses: Vec<IpAddr>, ports:
                 return;
             }
             clock::sleep(LOOK);
-            let is_busy = sockets::has_requests(PATIENCE, selected).unwrap_or(true);
+            let is_busy = sockets::has_requests(TIMEOUT, selected).unwrap_or(true);
             quiet = if is_busy { 0 } else { quiet + 1 };
         }
         if !addresses.is_empty() {
-            let _ = sockets::reset(&addresses, PATIENCE);
+            let _ = sockets::reset(&addresses, TIMEOUT);
         }
         let _ = pid1.send(&FromNet::Done(token, Ok(())));
     });

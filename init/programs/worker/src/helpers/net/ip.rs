@@ -54,18 +54,25 @@ fn header(index: u32, (address, prefix): Prefixed) -> rt_addr::Ifaddrmsg {
     }
 }
 
+/// Whose address is bound.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum AddressKind {
+    Vip,
+    Own,
+}
+
 /// Binds an address without duplicate address detection, which kodo does itself. A VIP is
 /// deprecated (RFC 4862, 5.5.4), so that the node's own connections do not use it. It gets a route
 /// only if it brings a network of its own. Succeeds if the address exists already.
-pub(super) fn add_address(index: u32, prefixed: Prefixed, vip: bool) -> Request {
+pub(super) fn add_address(index: u32, prefixed: Prefixed, kind: AddressKind) -> Request {
     let (address, prefix) = prefixed;
     let mut flags = rt_addr::IfaFlags::Nodad as u32;
-    if vip && prefix == host_prefix(address) {
+    if kind == AddressKind::Vip && prefix == host_prefix(address) {
         flags |= rt_addr::IfaFlags::Noprefixroute as u32;
     }
     let mut lifetime = rt_addr::IfaCacheinfo::new();
     lifetime.ifa_valid = FOR_EVER;
-    lifetime.ifa_prefered = if vip { 0 } else { FOR_EVER };
+    lifetime.ifa_prefered = if kind == AddressKind::Vip { 0 } else { FOR_EVER };
     let header = header(index, prefixed);
     let mut request = rt_addr::Request::new().set_flags(CREATE | REPLACE).op_newaddr_do(&header);
     request

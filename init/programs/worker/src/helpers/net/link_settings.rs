@@ -11,7 +11,7 @@ pub(super) fn apply(nic: &str, settings: &LinkSettings) -> Vec<String> {
         refused.extend(result.err().map(|error| format!("its driver refuses {what}: {error}")));
     };
     if speed.is_some() || autoneg.is_some() {
-        note("`speed` or `autoneg`", ethtool::set_speed(nic, *speed, *autoneg, super::PATIENCE));
+        note("`speed` or `autoneg`", ethtool::set_speed(nic, *speed, *autoneg, super::TIMEOUT));
     }
     if let Some(mode) = fec {
         note("`fec`", ethtool::set_fec(nic, mode));
@@ -37,7 +37,7 @@ pub(super) fn restore_speed(nic: &str, settings: &LinkSettings, tries: &mut u8) 
     if actual == wanted {
         *tries = 0;
     } else if *tries < TRIES
-        && ethtool::set_speed(nic, Some(wanted), settings.autoneg, super::PATIENCE).is_ok()
+        && ethtool::set_speed(nic, Some(wanted), settings.autoneg, super::TIMEOUT).is_ok()
     {
         *tries += 1;
     } else {

@@ -10,6 +10,7 @@ use kodo_sys::packet::PacketSocket;
 use kodo_sys::{Result, link};
 
 use super::{ip, wire};
+use crate::helpers::net::ip::AddressKind;
 
 /// Kernel settings of every port. It answers ARP only for its own addresses, and uses only those as
 /// senders. It ignores router advertisements and makes no addresses by itself. A host accepts IPv4
@@ -91,7 +92,7 @@ pub(super) fn set_up(
     route.request(link::SET, 0, &link::group(index, u32::from(setup.port.0) + 1))?;
     route.request(link::SET, 0, &link::up(index))?;
     for own @ (address, prefix) in &setup.addresses {
-        let result = route.request_all(&[ip::add_address(index, *own, false)], &[]);
+        let result = route.request_all(&[ip::add_address(index, *own, AddressKind::Own)], &[]);
         note(&format!("address {address}/{prefix}"), result);
     }
     for gateway in &setup.gateways {
@@ -135,7 +136,7 @@ pub(super) fn lease(
         route.request_all(&[ip::remove_address(index, old.address)], &ip::ABSENT)?;
     }
     let Some(Lease { address, router }) = new else { return Ok(()) };
-    route.request_all(&[ip::add_address(index, address, false)], &[])?;
+    route.request_all(&[ip::add_address(index, address, AddressKind::Own)], &[])?;
     if let Some(router) = router {
         ip::add_route(route, (index, &[address]), None, router, LEASED)?;
     }

@@ -51,7 +51,7 @@ fn interrupts(nic: &str) -> Vec<PathBuf> {
     // The device of a virtio NIC lies below its PCI device.
     let is_virtio =
         fs::read_link(sysfs_path(nic, "device/subsystem")).is_ok_and(|bus| bus.ends_with("virtio"));
-    // The ports of some cards share their interrupts.
+    // The ports of some NICs share their interrupts.
     if names_in(sysfs_path(nic, "device/net")).count() > 1 {
         return Vec::new();
     }

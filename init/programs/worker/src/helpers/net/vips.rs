@@ -13,6 +13,7 @@ use kodo_sys::gate::Addresses;
 use kodo_sys::netlink::Route;
 
 use super::ip;
+use crate::helpers::net::ip::AddressKind;
 
 /// Where an address is bound.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -69,7 +70,8 @@ impl Bound {
         if changed.any(|(address, place)| self.listed.get(&address) != Some(&place.vip.0)) {
             renew(self.gated())?;
         }
-        let requests = addresses.iter().map(|address| ip::add_address(link, *address, true));
+        let requests =
+            addresses.iter().map(|address| ip::add_address(link, *address, AddressKind::Vip));
         route.request_all(&requests.collect::<Vec<_>>(), &[])
     }
 

@@ -7,7 +7,7 @@ use std::net::TcpStream;
 use std::path::Path;
 use std::time::Duration;
 
-use kodo_processes::proxy::{Instance, Wish};
+use kodo_processes::proxy::{Desired, Instance};
 use kodo_sealed::cipher::{hex, sha256};
 use kodo_settings::haproxy::{LIVE, LOCAL_CONFIGURATION, LocalState, STATISTICS};
 use kodo_sys::Result;
@@ -62,7 +62,7 @@ impl Local {
         directory: &Path,
         instance: &Instance,
         marks: &[u32],
-        wish: &Wish,
+        desired: &Desired,
     ) -> Result<()> {
         let mut new = LocalState::default();
         let drained = instance.servers.iter().filter(|server| server.is_drained(marks));
@@ -70,11 +70,15 @@ impl Local {
         self.chosen.retain(|route, _| instance.exclusive.get(route) == Some(&true));
         self.chosen.iter().for_each(|(route, server)| new.choose(route, server));
         for (proxy, names) in &instance.ordering {
-            new.set_account(&wish.thumbprint);
+            new.set_account(&desired.thumbprint);
             // The acme process may not know yet that the proxy was renamed.
-            let alike =
-                wish.report.iter().filter(|other| other.names == *names).map(|other| &other.proxy);
-            if let Some(pem) = alike.chain([proxy]).find_map(|name| wish.certificates.get(name)) {
+            let alike = desired
+                .report
+                .iter()
+                .filter(|other| other.names == *names)
+                .map(|other| &other.proxy);
+            if let Some(pem) = alike.chain([proxy]).find_map(|name| desired.certificates.get(name))
+            {
                 new.set_certificate(proxy, names, pem);
             }
         }

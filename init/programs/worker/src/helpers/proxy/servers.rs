@@ -21,7 +21,7 @@ use kodo_sys::Result;
 
 use crate::helpers::replace;
 
-const PATIENCE: Duration = Duration::from_secs(2);
+const TIMEOUT: Duration = Duration::from_secs(2);
 /// The time between two looks, and the same while only this process could end some connections.
 const USUAL: Duration = Duration::from_secs(1);
 const CLOSE: Duration = Duration::from_millis(100);
@@ -59,8 +59,8 @@ impl Master {
     fn ask(&self, command: &str) -> Result<String> {
         let mut stream = UnixStream::connect(&self.0)?;
         let mut answer = String::new();
-        stream.set_read_timeout(Some(PATIENCE))?;
-        stream.set_write_timeout(Some(PATIENCE))?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.set_write_timeout(Some(TIMEOUT))?;
         stream.write_all(format!("{command}\n").as_bytes())?;
         stream.shutdown(Shutdown::Write)?;
         stream.take(ANSWER).read_to_string(&mut answer).map(|_| answer)
@@ -220,7 +220,8 @@ fn is_out(server: Row<'_>) -> bool {
     server.is_down() || server.get("status").starts_with("MAINT")
 }
 
-/// Parses the name of a server in HAProxy. The inverse of [`kodo_generators::haproxy::server_name`].
+/// Parses the name of a server in HAProxy. The inverse of
+/// [`kodo_generators::haproxy::server_name`].
 fn address(name: &str) -> Option<SocketAddr> {
     let (address, port) = name.rsplit_once(':')?;
     Some(SocketAddr::new(address.parse().ok()?, port.parse().ok()?))

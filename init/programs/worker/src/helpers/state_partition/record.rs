@@ -1,16 +1,16 @@
-//! The format in which the state partition keeps the latest applied update.
+//! The format in which the state partition keeps the latest applied change.
 //!
 //! Pages 64 and 128 are two headers. A new record uses the header and the pages that the newest
 //! record does not use, and its header is written last, so a power loss leaves one of the two.
 //!
 //! ```text
-//! layout 1: "kodofile" | 1 | number of the write u64 | length of the update u32
+//! layout 1: "kodofile" | 1 | number of the write u64 | length of the change u32
 //! layout 2: "kodofile" | 2 | the same | first page u32 | pages u32
 //! ```
 //!
-//! Numbers are little-endian. In layout 1 the sealed update follows its header. Earlier releases
+//! Numbers are little-endian. In layout 1 the sealed change follows its header. Earlier releases
 //! know only this layout, so it is used where it suffices. In layout 2 sealed pieces of content
-//! follow the update, each from the start of a page and after its length (u32). Records of more
+//! follow the change, each from the start of a page and after its length (u32). Records of more
 //! than 63 pages are beyond the first megabyte, and take at most half of the space there.
 
 use std::io::{Error, ErrorKind};
@@ -34,7 +34,7 @@ pub(crate) struct Record {
     header: usize,
     layout: u8,
     number: u64,
-    /// Bytes of the sealed update.
+    /// Bytes of the sealed change.
     length: usize,
     start: u32,
     pages: u32,
@@ -81,7 +81,7 @@ impl Record {
         Some(Record { header, layout: *layout, number, length, start, pages })
     }
 
-    /// Reads the sealed update.
+    /// Reads the sealed change.
     pub(crate) fn update(&self, disk: &Disk) -> Result<Vec<u8>> {
         read(disk, self.start, self.length)
     }
@@ -188,7 +188,7 @@ pub(crate) mod tests {
         }
     }
 
-    /// The update, then its pieces.
+    /// The change, then its pieces.
     fn stored(disk: &Disk) -> Vec<Vec<u8>> {
         let record = Record::newest(disk).unwrap().unwrap();
         let mut all = vec![record.update(disk).unwrap()];

@@ -15,7 +15,7 @@ use kodo_processes::volume::{MirrorSetup, StoreSetup, VolumeSetup};
 use kodo_settings::disks::Refusal;
 use kodo_settings::volume::BootDisk;
 
-use super::withdraw::{Stake, withdraw};
+use super::withdraw::{VolumePartition, withdraw};
 use super::{Helper, Outcome, erase, retired};
 use crate::helpers::whole_disk::WholeDisk;
 
@@ -68,17 +68,17 @@ impl Assignment {
         Ok(Assignment { name, range, is_boot_disk })
     }
 
-    /// Makes the partition. `kept` and `stakes` are those of the plan.
+    /// Makes the partition. `kept` and `partitions_at_risk` are those of the plan.
     pub(super) fn carry_out(
         &self,
         helper: &Helper,
         disk: &WholeDisk,
-        (kept, stakes): (&[u64], &[Stake]),
+        (kept, partitions_at_risk): (&[u64], &[VolumePartition]),
         device: &str,
         report: impl Fn(u64),
     ) -> Outcome {
         let (here, elsewhere): (Vec<_>, Vec<_>) =
-            stakes.iter().cloned().partition(|stake| stake.partition.disk == device);
+            partitions_at_risk.iter().cloned().partition(|stake| stake.partition.disk == device);
         withdraw(helper, disk, kept, &here)?;
         if self.is_boot_disk {
             // Two new replicas are not synchronised, so both must be zero throughout.
@@ -100,7 +100,7 @@ impl Assignment {
 }
 
 /// Takes a volume's partition out of use, and renames it. Its disk may have failed.
-pub(super) fn retire(helper: &Helper, stake: &Stake, name: &str) -> Outcome {
+pub(super) fn retire(helper: &Helper, stake: &VolumePartition, name: &str) -> Outcome {
     stake.give_up(helper)?;
     stake.known().iter().try_for_each(|known| known.show(&retired(name)))?;
     let drive = stake.drive.clone();

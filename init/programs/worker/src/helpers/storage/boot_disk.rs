@@ -23,15 +23,15 @@ use crate::helpers::whole_disk::WholeDisk;
 /// Time for a slower disk to appear, which may have the partition.
 const DISKS_APPEAR: Duration = Duration::from_secs(15);
 
-pub(super) struct Keeper {
+pub(super) struct BootDiskWatcher {
     may_create_at: Duration,
     /// Each disk is tried once for each volume.
     tried: BTreeSet<(u64, u8)>,
 }
 
-impl Keeper {
-    pub(super) fn new() -> Keeper {
-        Keeper { may_create_at: clock::boottime() + DISKS_APPEAR, tried: BTreeSet::new() }
+impl BootDiskWatcher {
+    pub(super) fn new() -> BootDiskWatcher {
+        BootDiskWatcher { may_create_at: clock::boottime() + DISKS_APPEAR, tried: BTreeSet::new() }
     }
 
     /// Acts on the newest list of disks. Returns the time after which it wants to see another one.

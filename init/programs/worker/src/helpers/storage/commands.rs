@@ -29,7 +29,7 @@ use super::assign::{self, Assignment};
 use super::install::{self, Installation};
 use super::inventory::Drive;
 use super::plan::{Target, not_blank};
-use super::withdraw::{Stake, withdraw};
+use super::withdraw::{VolumePartition, withdraw};
 use super::{Helper, Outcome, erase, lock, volumes};
 use crate::helpers::volume::is_blank;
 use crate::helpers::whole_disk::WholeDisk;
@@ -71,7 +71,7 @@ struct Checked {
     listed: NodeDisk,
     disk: WholeDisk,
     kept: Vec<u64>,
-    stakes: Vec<Stake>,
+    partitions_at_risk: Vec<VolumePartition>,
     work: Work,
 }
 
@@ -288,18 +288,19 @@ impl Helper {
             return Ok(None);
         }
         let may_be_last = matches!(action, Action::Erase { may_be_last: true, .. });
-        let mut stakes = Vec::new();
+        let mut partitions_at_risk = Vec::new();
         for partition in planned.losses {
-            let stake = Stake { drive: drive_of(&partition.disk)?, partition, may_be_last };
+            let stake =
+                VolumePartition { drive: drive_of(&partition.disk)?, partition, may_be_last };
             stake.ask(self, Question::CheckLoss)?;
-            stakes.push(stake);
+            partitions_at_risk.push(stake);
         }
         Ok(Some(Checked {
             drive,
             listed: target.disk.clone(),
             disk,
             kept: planned.kept,
-            stakes,
+            partitions_at_risk,
             work,
         }))
     }
@@ -373,14 +374,14 @@ impl Helper {
     }
 
     fn carry_out(&self, ticket: u64, checked: Checked) -> Outcome<Option<Installation>> {
-        let Checked { drive, disk, kept, stakes, work, .. } = checked;
+        let Checked { drive, disk, kept, partitions_at_risk, work, .. } = checked;
         let report = |range: &Range<u64>| {
             let total = range.end - range.start;
             move |done| self.update_job(ticket, |job| job.step = Step::Writing(done, total))
         };
         match work {
             Work::Erase(range) => {
-                withdraw(self, &disk, &kept, &stakes)?;
+                withdraw(self, &disk, &kept, &partitions_at_risk)?;
                 erase::erase(&disk.disk, &range, report(&range))?;
                 disk.add_missing()?;
             }
@@ -388,16 +389,18 @@ impl Helper {
                 assignment.carry_out(
                     self,
                     &disk,
-                    (&kept, &stakes),
+                    (&kept, &partitions_at_risk),
                     &drive.device(),
                     report(&assignment.range),
                 )?;
             }
             Work::Retire(name) => {
-                stakes.iter().try_for_each(|stake| assign::retire(self, stake, &name))?;
+                partitions_at_risk
+                    .iter()
+                    .try_for_each(|stake| assign::retire(self, stake, &name))?;
             }
             Work::Install(tables) => {
-                withdraw(self, &disk, &kept, &stakes)?;
+                withdraw(self, &disk, &kept, &partitions_at_risk)?;
                 return Installation::begin(disk, tables).map(Some);
             }
         }

@@ -18,7 +18,7 @@ pub(super) struct Target<'a> {
 
 /// A volume's partition that a command would destroy or retire.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct AtStake {
+pub(super) struct AffectedPartition {
     pub(super) volume: VolumeId,
     /// The device of its disk.
     pub(super) disk: String,
@@ -30,7 +30,7 @@ pub(super) struct AtStake {
 pub(super) struct Planned {
     /// The starts of the disk's partitions that are not written.
     pub(super) kept: Vec<u64>,
-    pub(super) losses: Vec<AtStake>,
+    pub(super) losses: Vec<AffectedPartition>,
 }
 
 impl<'a> Target<'a> {
@@ -98,7 +98,7 @@ impl<'a> Target<'a> {
         let mut planned = self.keeping(|_| true);
         for other in self.others() {
             let present = other.partitions.iter().filter(|partition| partition.name == name);
-            planned.losses.extend(present.filter_map(|partition| self.at_stake(other, partition)));
+            planned.losses.extend(present.filter_map(|partition| self.affected(other, partition)));
         }
         planned
     }
@@ -165,18 +165,23 @@ impl<'a> Target<'a> {
             kept: kept.iter().map(|partition| partition.start).collect(),
             losses: lost
                 .iter()
-                .filter_map(|partition| self.at_stake(self.disk, partition))
+                .filter_map(|partition| self.affected(self.disk, partition))
                 .collect(),
         }
     }
 
-    fn at_stake(&self, disk: &NodeDisk, partition: &DiskPartition) -> Option<AtStake> {
+    fn affected(&self, disk: &NodeDisk, partition: &DiskPartition) -> Option<AffectedPartition> {
         let (id, volume) = self.owner(partition)?;
         let has_data = match partition.content {
             DiskContent::Blank | DiskContent::PartlyErased => false,
             content => content == DiskContent::Replica || is_shared(volume) || disk.error.is_some(),
         };
-        Some(AtStake { volume: id, disk: disk.device.clone(), start: partition.start, has_data })
+        Some(AffectedPartition {
+            volume: id,
+            disk: disk.device.clone(),
+            start: partition.start,
+            has_data,
+        })
     }
 
     /// The volume that has this partition, or has had it.

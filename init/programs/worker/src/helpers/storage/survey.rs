@@ -26,7 +26,7 @@ const PROGRESS: Duration = Duration::from_secs(5);
 /// A new disk comes with an event for each partition. They are read once, after this time.
 const SETTLING: Duration = Duration::from_millis(300);
 /// A disk that takes longer is listed as not answering.
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 const SMARTCTL: &str = "usr/sbin/smartctl";
 /// Bytes of smartctl's output that are kept. Those of a hundred disks fit into one message.
 const SMART_BYTES: u64 = 32 << 10;
@@ -52,7 +52,7 @@ struct Entry {
 
 impl Entry {
     fn is_stalled(&self) -> bool {
-        let is_late = self.smart_at.is_some_and(|at| clock::boottime() >= at + PATIENCE);
+        let is_late = self.smart_at.is_some_and(|at| clock::boottime() >= at + TIMEOUT);
         (self.is_reading && self.disk.error.is_some()) || (self.is_reading_smart && is_late)
     }
 }
@@ -75,7 +75,7 @@ impl Survey {
 impl Helper {
     /// Keeps the list current, for ever.
     pub(super) fn watch(self: &Arc<Helper>) {
-        let mut boot_disk = boot_disk::Keeper::new();
+        let mut boot_disk = boot_disk::BootDiskWatcher::new();
         loop {
             self.scan(INTERVAL / 2);
             let due = clock::boottime() + boot_disk.tend(self).unwrap_or(INTERVAL);
@@ -128,7 +128,7 @@ impl Helper {
         let is_reading = |survey: &mut Survey| {
             survey.disks.values().any(|entry| entry.is_reading || entry.is_reading_smart)
         };
-        let waited = self.changed.wait_timeout_while(survey, PATIENCE, is_reading);
+        let waited = self.changed.wait_timeout_while(survey, TIMEOUT, is_reading);
         let (mut survey, _) = waited.unwrap_or_else(PoisonError::into_inner);
         for entry in survey.disks.values_mut().filter(|entry| entry.is_reading) {
             entry.disk.error = Some("it does not answer".to_owned());

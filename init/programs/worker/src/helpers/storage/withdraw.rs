@@ -3,19 +3,19 @@
 use kodo_processes::storage::{Loss, Question};
 
 use super::inventory::Drive;
-use super::plan::AtStake;
+use super::plan::AffectedPartition;
 use super::{Helper, Outcome};
 use crate::helpers::whole_disk::{Known, WholeDisk, known_partitions};
 
 /// A volume's partition, with its disk.
 #[derive(Clone, Debug)]
-pub(super) struct Stake {
-    pub(super) partition: AtStake,
+pub(super) struct VolumePartition {
+    pub(super) partition: AffectedPartition,
     pub(super) drive: Drive,
     pub(super) may_be_last: bool,
 }
 
-impl Stake {
+impl VolumePartition {
     pub(super) fn known(&self) -> Option<Known> {
         let mut all = known_partitions(&self.drive.directory).into_iter();
         // Another disk may have taken its place, and its directory.
@@ -48,12 +48,12 @@ pub(super) fn withdraw(
     helper: &Helper,
     disk: &WholeDisk,
     kept: &[u64],
-    stakes: &[Stake],
+    partitions_at_risk: &[VolumePartition],
 ) -> Outcome {
     let mut lost = disk.known();
     lost.retain(|known| !kept.contains(&known.range.start));
     let delete_all = || {
-        stakes.iter().try_for_each(|stake| stake.give_up(helper))?;
+        partitions_at_risk.iter().try_for_each(|stake| stake.give_up(helper))?;
         lost.iter().try_for_each(Known::hide)?;
         Ok(lost.iter().try_for_each(|known| disk.delete(known))?)
     };

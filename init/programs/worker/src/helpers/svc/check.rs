@@ -1,4 +1,4 @@
-//! Runs a service's check command, such as `nginx -t`, on the root of an update. It is a run like a
+//! Runs a service's check command, such as `nginx -t`, on the root of a change. It is a run like a
 //! job, so it has the service's volume, and is killed when the service leaves this node.
 
 use std::collections::VecDeque;

@@ -4,7 +4,7 @@ use std::os::fd::{AsFd as _, BorrowedFd, OwnedFd};
 use std::time::Duration;
 
 use kodo_processes::{Process, spawn};
-use kodo_sys::threads::{self, Doing};
+use kodo_sys::threads::{self, Activity};
 use kodo_sys::{Result, process};
 
 use super::cgroup::{Cgroup, Tree, read_number};
@@ -36,7 +36,7 @@ impl OwnChild {
         if first {
             self.used_when_late = used;
         }
-        used < self.used_when_late + ANSWER && threads::of(&cgroup.path).contains(&Doing::Runs)
+        used < self.used_when_late + ANSWER && threads::of(&cgroup.path).contains(&Activity::Runs)
     }
 
     pub(super) fn is_main(&self, pid: i32) -> bool {

@@ -10,13 +10,13 @@ use std::time::Duration;
 
 use kodo_node::io::{Finding, Symptom};
 use kodo_sys::sockets::{self, Socket, State};
-use kodo_sys::threads::{self, Doing};
+use kodo_sys::threads::{self, Activity};
 use kodo_sys::{Result, clock};
 
 use super::cgroup::read_number;
 
 /// Limit for an answer of the kernel.
-const PATIENCE: Duration = Duration::from_secs(10);
+const TIMEOUT: Duration = Duration::from_secs(10);
 /// With fewer connections, a service that turns a client away is not full.
 const CROWD: u32 = 8;
 /// If the service reads this many bytes from one client between two samples, they count as an
@@ -40,7 +40,7 @@ pub(super) struct Sample {
     stalled: Duration,
     /// How long the process that runs the health checks has waited for a processor.
     checks_starved: Duration,
-    pub(super) threads: Vec<Doing>,
+    pub(super) threads: Vec<Activity>,
     /// Its clients' connections, by their cookies.
     connections: Vec<Socket>,
     /// The node's count of sent datagrams, if the service has a UDP port. The kernel has none for a
@@ -104,10 +104,10 @@ fn clients(selected: impl Fn(&Socket) -> bool) -> Result<Vec<Socket>> {
     };
     let mut ports = Vec::new();
     let mut all = Vec::new();
-    sockets::listeners(PATIENCE, |socket| {
+    sockets::listeners(TIMEOUT, |socket| {
         ports.extend(selected(&socket).then_some(socket.local.port()));
     })?;
-    sockets::connections(PATIENCE, |socket| {
+    sockets::connections(TIMEOUT, |socket| {
         all.extend(
             (ports.contains(&socket.local.port()) && !is_private(socket.local.ip()))
                 .then_some(socket),
@@ -210,7 +210,7 @@ pub(super) fn judge(
     let window = after.at.saturating_sub(before.at);
     let grown = |time: fn(&Sample) -> Duration| time(after).saturating_sub(time(before));
     let any = |doing| after.threads.contains(&doing);
-    let running = after.threads.iter().filter(|doing| **doing == Doing::Runs).count();
+    let running = after.threads.iter().filter(|doing| **doing == Activity::Runs).count();
     let started = after.threads.len().saturating_sub(before.threads.len());
     let is_busy = grown(|sample| sample.used) * 10 >= window * 3 || fruitless >= SPIN;
     let sent =
@@ -226,7 +226,7 @@ pub(super) fn judge(
         // A broken server writes its error pages too, so data proves nothing here.
         Symptom::Closed | Symptom::Unavailable => full,
         Symptom::Silent if count.written + count.passed > 0 => serving,
-        _ if any(Doing::Stopped) => Finding::Stopped,
+        _ if any(Activity::Stopped) => Finding::Stopped,
         _ if count.uploads > 0 && count.abandoned == 0 => serving,
         // The service may read uploads without ever answering, so `busy_timeout` must apply.
         _ if count.uploads > 0 => full,
@@ -242,9 +242,9 @@ pub(super) fn judge(
         _ if is_busy => Finding::Spinning,
         _ if grown(|sample| sample.starved) * 2 >= window => Finding::Starved,
         _ if grown(|sample| sample.stalled) * 2 >= window => Finding::Stalled,
-        _ if after.threads.iter().all(|doing| *doing == Doing::Locked) => Finding::Stuck,
+        _ if after.threads.iter().all(|doing| *doing == Activity::Locked) => Finding::Stuck,
         _ if count.slow > 0 => full,
-        _ if count.abandoned > 0 || (count.ignored > 0 && !any(Doing::Polls)) => Finding::Stuck,
+        _ if count.abandoned > 0 || (count.ignored > 0 && !any(Activity::Polls)) => Finding::Stuck,
         _ if count.idle > 0 && count.queued + count.ignored > 0 => full,
         _ if grown(|sample| sample.checks_starved) * 2 >= window => Finding::Starved,
         _ => Finding::Stuck,
@@ -277,14 +277,14 @@ mod tests {
             Server { listener, clients, accepted }
         }
 
-        fn sample(&self, thread: Doing) -> Sample {
+        fn sample(&self, thread: Activity) -> Sample {
             let own = self.listener.local_addr().unwrap();
             let connections = clients(|socket| socket.local == own).unwrap();
             Sample { connections, threads: vec![thread], ..Sample::default() }
         }
 
         /// The finding for a silent health check, if the server does this between two samples.
-        fn finding(&mut self, thread: Doing, act: impl FnOnce(&mut Server)) -> Finding {
+        fn finding(&mut self, thread: Activity, act: impl FnOnce(&mut Server)) -> Finding {
             let before = self.sample(thread);
             act(self);
             let after = Sample { at: SECOND, ..self.sample(thread) };
@@ -300,9 +300,9 @@ mod tests {
     #[test]
     fn idle_server_counts_as_full_and_a_writing_one_as_serving() {
         let mut server = Server::new();
-        assert_eq!(server.finding(Doing::Polls, |_| {}), FULL);
+        assert_eq!(server.finding(Activity::Polls, |_| {}), FULL);
         let serving = Finding::Serving { connections: 10 };
-        assert_eq!(server.finding(Doing::Polls, Server::exchange), serving);
+        assert_eq!(server.finding(Activity::Polls, Server::exchange), serving);
     }
 
     #[test]
@@ -319,12 +319,16 @@ mod tests {
     #[test]
     fn clients_do_not_protect_a_stopped_or_deadlocked_server() {
         let mut server = Server::new();
-        assert_eq!(server.finding(Doing::Stopped, |_| {}), Finding::Stopped);
-        assert_eq!(server.finding(Doing::Locked, |_| {}), Finding::Stuck);
+        assert_eq!(server.finding(Activity::Stopped, |_| {}), Finding::Stopped);
+        assert_eq!(server.finding(Activity::Locked, |_| {}), Finding::Stuck);
         server.exchange();
         server.clients[0].write_all(b"?").unwrap();
         server.accepted[0].peek(&mut [0]).unwrap();
-        assert_eq!(server.finding(Doing::Sleeps, |_| {}), Finding::Stuck, "a request is ignored");
+        assert_eq!(
+            server.finding(Activity::Sleeps, |_| {}),
+            Finding::Stuck,
+            "a request is ignored"
+        );
     }
 
     #[test]
@@ -332,7 +336,7 @@ mod tests {
         let mut server = Server::new();
         server.clients.remove(0).write_all(b"?").unwrap();
         server.accepted[0].read_to_end(&mut Vec::new()).unwrap();
-        assert_eq!(server.finding(Doing::Polls, |_| {}), Finding::Stuck);
+        assert_eq!(server.finding(Activity::Polls, |_| {}), Finding::Stuck);
     }
 
     #[test]
@@ -340,8 +344,8 @@ mod tests {
         let server = Server::new();
         let finding = |used, starved, fruitless| {
             let [used, starved, fruitless] = [used, starved, fruitless].map(Duration::from_millis);
-            let after = Sample { at: SECOND, used, starved, ..server.sample(Doing::Runs) };
-            judge(Symptom::Silent, &server.sample(Doing::Runs), &after, fruitless)
+            let after = Sample { at: SECOND, used, starved, ..server.sample(Activity::Runs) };
+            judge(Symptom::Silent, &server.sample(Activity::Runs), &after, fruitless)
         };
         assert_eq!(finding(990, 10, 990), Finding::Spinning);
         assert_eq!(finding(500, 500, 500), Finding::Spinning, "with `cpu = 50`");
@@ -354,9 +358,9 @@ mod tests {
         let mut server = Server::new();
         server.clients.remove(0);
         server.accepted[0].read_to_end(&mut Vec::new()).unwrap();
-        let before = server.sample(Doing::Runs);
+        let before = server.sample(Activity::Runs);
         server.accepted.remove(0);
-        let after = Sample { at: SECOND, used: SECOND, ..server.sample(Doing::Runs) };
+        let after = Sample { at: SECOND, used: SECOND, ..server.sample(Activity::Runs) };
         let finding = judge(Symptom::Silent, &before, &after, SPIN);
         assert_eq!(finding, Finding::Full { connections: 9 });
     }
@@ -368,7 +372,7 @@ mod tests {
         {
             let mut server = Server::new();
             server.clients.push(TcpStream::connect(server.listener.local_addr().unwrap()).unwrap());
-            let before = server.sample(Doing::Runs);
+            let before = server.sample(Activity::Runs);
             if lets_go {
                 // A client that closes with unread data sends a reset.
                 server.accepted[0].write_all(b"!").unwrap();
@@ -376,7 +380,7 @@ mod tests {
                 server.accepted.remove(0).read(&mut [0]).unwrap_err();
             }
             server.accepted.push(server.listener.accept().unwrap().0);
-            let after = Sample { at: SECOND, used: SECOND, ..server.sample(Doing::Runs) };
+            let after = Sample { at: SECOND, used: SECOND, ..server.sample(Activity::Runs) };
             assert_eq!(judge(Symptom::Silent, &before, &after, SPIN), expected);
         }
     }
@@ -387,12 +391,12 @@ mod tests {
             [(1, Finding::Spinning), (16, Finding::Serving { connections: 10 })]
         {
             let mut server = Server::new();
-            let before = server.sample(Doing::Runs);
+            let before = server.sample(Activity::Runs);
             for _ in 0..blocks {
                 server.clients[0].write_all(&[0; 4096]).unwrap();
                 server.accepted[0].read_exact(&mut [0; 4096]).unwrap();
             }
-            let after = Sample { at: SECOND, used: SECOND, ..server.sample(Doing::Runs) };
+            let after = Sample { at: SECOND, used: SECOND, ..server.sample(Activity::Runs) };
             assert_eq!(judge(Symptom::Silent, &before, &after, SPIN), expected);
         }
     }
@@ -402,20 +406,24 @@ mod tests {
         let server = Server::new();
         let finding = |worker, fruitless| {
             let threads = vec![worker; 25];
-            let before = server.sample(Doing::Runs);
-            let after = Sample { at: SECOND, used: SECOND, threads, ..server.sample(Doing::Runs) };
+            let before = server.sample(Activity::Runs);
+            let after =
+                Sample { at: SECOND, used: SECOND, threads, ..server.sample(Activity::Runs) };
             judge(Symptom::Silent, &before, &after, fruitless * SECOND)
         };
-        assert_eq!([finding(Doing::Runs, 3), finding(Doing::Locked, 3)], [Finding::Starved; 2]);
-        assert_eq!(finding(Doing::Runs, 10), Finding::Spinning);
+        assert_eq!(
+            [finding(Activity::Runs, 3), finding(Activity::Locked, 3)],
+            [Finding::Starved; 2]
+        );
+        assert_eq!(finding(Activity::Runs, 10), Finding::Spinning);
     }
 
     #[test]
     fn only_a_crowded_server_may_turn_the_health_check_away() {
         let mut server = Server::new();
         let finding = |server: &Server, symptom| {
-            let before = server.sample(Doing::Polls);
-            judge(symptom, &before, &server.sample(Doing::Polls), Duration::ZERO)
+            let before = server.sample(Activity::Polls);
+            judge(symptom, &before, &server.sample(Activity::Polls), Duration::ZERO)
         };
         assert_eq!(finding(&server, Symptom::Closed), FULL);
         server.accepted.truncate(2);

@@ -13,7 +13,7 @@ use kodo_node::fact::{Class, EventKind};
 use kodo_node::io::{Finding, ServiceId, Symptom};
 use kodo_processes::channel::Link;
 use kodo_processes::svc::FromSvc;
-use kodo_sys::threads::{self, Doing};
+use kodo_sys::threads::{self, Activity};
 use kodo_sys::{Result, clock};
 
 use super::cgroup::{Tree, read_number};
@@ -103,7 +103,7 @@ impl Examiner {
             self.last.retain(|(_, sample, ..)| now < sample.at + KEPT);
             // If the process that runs the checks is stopped, their failures prove nothing about
             // the services. PID 1 restarts that process.
-            wanted.retain(|_| !threads::of(&self.tree.checks()).contains(&Doing::Stopped));
+            wanted.retain(|_| !threads::of(&self.tree.checks()).contains(&Activity::Stopped));
             for (id, symptom) in wanted {
                 let message = match self.examine(id, symptom) {
                     Ok(finding) => FromSvc::Examined(id, finding),

@@ -313,7 +313,7 @@ impl Helper {
                     Some("its last run has failed: `kodo log` may have the reason".into());
                 entry.set_record(Some(JobRecord { failure, ..new_record() }));
             } else if is_here && is_new && entry.job.max_age.is_some() {
-                // That is no result, so it must not clear a mark.
+                // That is not a result, so it must not clear a mark.
                 let store = entry.change_record(new_record());
                 entry.volume.iter().try_for_each(|_| self.pid1.send(&store))?;
             }

@@ -44,7 +44,7 @@ impl Rooms {
             |(name, pid, directories)| {
                 let measured = directories.iter().filter_map(|directory| {
                     let seen = Path::new("/proc").join(format!("{pid}/root{directory}"));
-                    // The service may have just ended, which is no error.
+                    // The service may have just ended, which is not an error.
                     Some((kodo_sys::mount::used(&seen).ok()?, directory.as_str(), name))
                 });
                 measured.max()

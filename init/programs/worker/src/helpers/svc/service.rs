@@ -25,7 +25,7 @@ use kodo_sys::process::{self, Give, Send, Spawn};
 use kodo_sys::ready::{self, Listener};
 use kodo_sys::root::{Home, Root};
 use kodo_sys::seqpacket::{self, Channel};
-use kodo_sys::threads::{self, Doing};
+use kodo_sys::threads::{self, Activity};
 
 use super::agent_channel::AgentChannel;
 use super::cgroup::{Cgroup, Tree, read_number};
@@ -523,7 +523,7 @@ impl Service {
     /// Whether a killed process is inside a system call that no signal ends. All others never run
     /// their program again, however long it takes to close their sockets and free their memory.
     pub(super) fn resists_kill(&self) -> bool {
-        threads::of(&self.cgroup.path).contains(&Doing::Blocked)
+        threads::of(&self.cgroup.path).contains(&Activity::Blocked)
     }
 
     /// Kills the main process only.

@@ -1,8 +1,8 @@
 //! What a volume's partition contains: DRBD's metadata, nothing, or the data of somebody else.
 //!
 //! DRBD keeps its metadata at the end of the partition. The last page has its flags. One of them,
-//! "peer outdated", says that this copy may serve by itself. DRBD announces a change before it is
-//! on the disk, so the flag is read from there.
+//! "peer outdated", says that this replica may serve by itself. DRBD announces a change before it
+//! is on the disk, so the flag is read from there.
 
 use std::path::Path;
 
@@ -17,15 +17,15 @@ const MAGIC: [u32; 2] = [0x8374_026b, 0x8374_026c];
 const MAGIC_9: u32 = 0x8374_026d;
 const CONSISTENT: u32 = 1;
 const PEER_OUTDATED: u32 = 1 << 5;
-/// The generation of a copy that was never in sync with another one.
+/// The generation of a replica that was never in sync with another one.
 const NEW: u64 = 4;
 
 /// What is in the metadata.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Metadata {
-    /// The other copy is outdated: this one may serve by itself.
+    /// The other replica is outdated: this one may serve by itself.
     pub(super) alone: bool,
-    /// The copy was never in sync with another one.
+    /// The replica was never in sync with another one.
     pub(super) new: bool,
     /// It is not the target of a resync that has yet to end.
     pub(super) consistent: bool,
@@ -52,7 +52,7 @@ impl Metadata {
         // The generation against which the bitmap marks blocks.
         let common = u64::from_be_bytes(*page.0.get(16..)?.first_chunk()?);
         let flags = word(56)?;
-        // The lowest bit of a generation only says that the copy is a primary.
+        // The lowest bit of a generation only says that the replica is a primary.
         let new = generation & !1 == NEW;
         MAGIC.contains(&word(60)?).then_some(Metadata {
             alone: flags & PEER_OUTDATED != 0,
@@ -111,7 +111,7 @@ pub(super) mod tests {
         image.disk.write_around(size - 1, &page).unwrap();
     }
 
-    /// The last page of a copy whose peer is outdated, as the kernel wrote it.
+    /// The last page of a replica whose peer is outdated, as the kernel wrote it.
     fn written(flags: u8, generation: u64) -> Page {
         let mut page = Page::new();
         page.0[..8].copy_from_slice(&130_992_u64.to_be_bytes());

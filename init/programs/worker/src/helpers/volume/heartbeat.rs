@@ -36,13 +36,13 @@ pub(super) fn run(setup: &HeartbeatSetup, node: &Node) {
             if !std::mem::replace(&mut announced, true) {
                 let text =
                     format!("writing heartbeats to {}, which holds no other data", setup.partition);
-                node.say(&FromVolume::Log(Class::INFO, text));
+                node.report(&FromVolume::Log(Class::INFO, text));
             }
             carry(&disk, setup, node)
         });
         let text = format!("no heartbeats over the disk: {why}");
         if text != alerted && clock::boottime() >= patience {
-            node.say(&FromVolume::Log(
+            node.report(&FromVolume::Log(
                 Class::alert(EventKind::DiskError, &setup.partition),
                 text.clone(),
             ));
@@ -84,7 +84,7 @@ fn carry(disk: &Disk, setup: &HeartbeatSetup, node: &Node) -> Result<Infallible>
     let mut known = pages.collect::<Result<Vec<_>>>()?;
     let (mut line, theirs) = UnixStream::pair()?;
     theirs.set_nonblocking(true)?;
-    node.say_with(&FromVolume::Line(setup.line), Some(theirs.as_fd()));
+    node.report_with(&FromVolume::Line(setup.line), Some(theirs.as_fd()));
     line.set_read_timeout(Some(setup.keepalive / READS))?;
     let mut unsent = Vec::new();
     let mut buffer = vec![0; 16 * PAGE];

@@ -33,7 +33,7 @@ impl Volume {
         if wanted != was_wanted {
             let text = if wanted { "stopping its services" } else { "releasing its services" };
             self.log(Class::INFO, text);
-            self.node.say(&FromVolume::Hold(self.id, wanted));
+            self.node.report(&FromVolume::Hold(self.id, wanted));
         }
     }
 }

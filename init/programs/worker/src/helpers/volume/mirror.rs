@@ -1,9 +1,9 @@
-//! This node's copy of a mirrored volume, on the kernel's DRBD: its setup, mount and unmount. The
-//! engine decides who may write: see "Mirrored data" in `docs/internals/protocol.md`.
+//! This node's replica of a mirrored volume, on the kernel's DRBD: its setup, mount and unmount.
+//! The engine decides who may write: see "Mirrored data" in `docs/internals/protocol.md`.
 //!
-//! [`watch`] follows the kernel's events and reports the state of the copy. [`question`] takes the
-//! kernel's questions, which wait for the engine's answer. [`operator`] carries out operators'
-//! orders. [`attachment`] gives DRBD its partition, and [`requests`] judges the storage helper's
+//! [`watch`] follows the kernel's events and reports the state of the replica. [`question`] takes
+//! the kernel's questions, which wait for the engine's answer. [`operator`] carries out operators'
+//! commands. [`attachment`] gives DRBD its partition, and [`requests`] judges the storage helper's
 //! wishes for it. [`damage`] examines the replica's data. [`stall`] notices a disk that does not
 //! answer.
 
@@ -25,7 +25,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::time::Duration;
 
 use kodo_engine::surface::Reason;
-use kodo_node::io::{CopyState, CopyStatus, Problem, Token, VolumeFacts};
+use kodo_node::io::{Problem, ReplicaState, ReplicaStatus, Token, VolumeFacts};
 use kodo_processes::volume::{FromVolume, MirrorSetup};
 use kodo_settings::disks::Progress;
 use kodo_sys::clock;
@@ -37,9 +37,11 @@ use self::replica::Replica;
 use super::disk::Metadata;
 use super::trim::Trim;
 use super::usage::Monitor;
-use super::{FAILED, Order, Outcome, Volume, file_system, partition, repair};
+use super::{FAILED, Outcome, Task, Volume, file_system, partition, repair};
+use crate::helpers::volume::mirror::question::Verdict;
 
-/// Time for the news that the other copy is no longer the primary, after its node has unmounted it.
+/// Time for the news that the other replica is no longer the primary, after its node has unmounted
+/// it.
 const HANDED_OVER: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(50);
 /// Interval at which the replica is examined, and the file system measured.
@@ -60,7 +62,7 @@ struct State {
     /// The device that DRBD has, or had last.
     partition: PathBuf,
     replica: Replica,
-    copy: CopyState,
+    usability: ReplicaState,
     /// What the disk said when it was last read.
     metadata: Option<Metadata>,
     /// Since when the regular examination has been reading.
@@ -78,12 +80,13 @@ struct State {
     is_released: bool,
     /// The last question was answered with "go alone".
     went_alone: bool,
-    /// The engine is not asked whether this copy may become the primary: an order to unmount waits,
-    /// or an operator vouches for it.
+    /// The engine is not asked whether this replica may become the primary: a command to unmount
+    /// waits, or an operator vouches for it.
     declines: bool,
-    /// The copies have diverged, and an operator chose the other one. The order lasts until then.
+    /// The replicas have diverged, and an operator chose the other one. The command lasts until
+    /// then.
     discards: Option<Duration>,
-    told: Option<(CopyStatus, u32)>,
+    told: Option<(ReplicaStatus, u32)>,
     facts: VolumeFacts,
 }
 
@@ -104,7 +107,7 @@ impl State {
 
     /// Whether a resync would overwrite blocks that may be the right ones.
     fn awaits_choice(&self) -> bool {
-        self.facts.contested && self.copy == CopyState::Alone
+        self.facts.contested && self.usability == ReplicaState::Alone
     }
 
     fn may_connect(&self) -> bool {
@@ -135,19 +138,19 @@ impl Mirror {
         self.connecting.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Ends a mount that waits for an answer, because an order to unmount follows. A primary with
+    /// Ends a mount that waits for an answer, because a command to unmount follows. A primary with
     /// frozen writes stays as it is.
     pub(super) fn interrupt(&self) {
         let mut state = self.state();
         state.declines = true;
         if !state.replica.is_primary() {
-            state.questions.drain(..).for_each(|question| question.answer(false));
+            state.questions.drain(..).for_each(|question| question.answer(Verdict::Stay));
             self.publish(&mut state);
         }
     }
 
-    /// Sets the copy up as soon as its partition exists, and carries out orders.
-    pub(super) fn serve(self: &Arc<Mirror>, orders: &Receiver<Order>) {
+    /// Sets the replica up as soon as its partition exists, and carries out commands.
+    pub(super) fn serve(self: &Arc<Mirror>, orders: &Receiver<Task>) {
         let kind = self.setup.partition.file_system;
         let interval = self.setup.compare.map_or(Duration::MAX, |days| days * DAY);
         let mut compare_at = clock::boottime().saturating_add(interval);
@@ -166,22 +169,22 @@ impl Mirror {
             self.state().facts.usage = usage.flatten();
             let wait = if self.volume.repair.step().is_some() { PAUSE } else { PATROL };
             match orders.recv_timeout(wait) {
-                Ok(Order::Look) => attachment.look(),
-                Ok(Order::Mount(token, why)) => mounted = self.start(token, why, attachment.path()),
-                Ok(Order::Unmount(token)) => {
+                Ok(Task::Look) => attachment.look(),
+                Ok(Task::Mount(token, why)) => mounted = self.start(token, why, attachment.path()),
+                Ok(Task::Unmount(token)) => {
                     let unmount = |_| file_system::unmount(&self.volume, || self.drbd.demote());
                     let done = attachment.path().map_or(Ok(()), unmount);
                     self.state().declines = false;
                     mounted &= done.is_err();
                     self.volume.done(token, done);
                 }
-                Ok(Order::Operator(token, action)) => self.obey(token, action, mounted),
-                Ok(Order::Ask(question, asker)) => asker.reply(|| {
+                Ok(Task::Operator(token, action)) => self.execute_command(token, action, mounted),
+                Ok(Task::Ask(question, asker)) => asker.reply(|| {
                     self.reply(&question, &mut attachment, mounted).map(|()| Progress::default())
                 }),
                 Err(RecvTimeoutError::Timeout) if wait == PATROL => {
                     attachment.tend();
-                    let is_synced = self.state().copy == CopyState::Synced;
+                    let is_synced = self.state().usability == ReplicaState::Synced;
                     if clock::boottime() >= compare_at {
                         compare_at = clock::boottime().saturating_add(interval);
                         // If it cannot begin now, it does the next time.
@@ -200,13 +203,13 @@ impl Mirror {
         }
     }
 
-    /// Answers an order to mount. Returns whether the volume is mounted.
+    /// Answers a command to mount. Returns whether the volume is mounted.
     fn start(&self, token: Token, reason: Reason, partition: Option<PathBuf>) -> bool {
         let partition = partition.ok_or_else(|| "this node has no replica".to_owned());
         let mounted = partition.and_then(|path| self.mount(reason, &path));
         if mounted.is_err() && self.state().declines {
             // It was interrupted, which is not an alert.
-            self.volume.node.say(&FromVolume::Done(token, Err(FAILED)));
+            self.volume.node.report(&FromVolume::Done(token, Err(FAILED)));
         } else {
             self.volume.done(token, mounted.clone().map(drop));
         }
@@ -216,8 +219,8 @@ impl Mirror {
         mounted.is_ok()
     }
 
-    /// Connects to the other copy. While keys are changed the other node may use another secret. So
-    /// both try theirs in turn after refusals, one at half the pace.
+    /// Connects to the other replica. While keys are changed the other node may use another secret.
+    /// So both try theirs in turn after refusals, one at half the pace.
     fn connect(&self, refusals: usize) -> Outcome {
         let _exclusive = self.connecting();
         if !self.state().may_connect() {
@@ -241,7 +244,7 @@ impl Mirror {
         // After a failover that news rarely comes.
         self.free_from_peer(if reason == Reason::Failover { PAUSE } else { HANDED_OVER });
         self.drbd.promote().or_else(|why| {
-            // The kernel may look at the other copy just before the answer takes effect.
+            // The kernel may look at the other replica just before the answer takes effect.
             if self.state().went_alone { self.drbd.promote() } else { Err(why) }
         })?;
         repair::mount_unless_due(
@@ -270,7 +273,9 @@ impl Mirror {
     fn hear(&self, command: &str, question: Question) {
         let mut state = self.state();
         match command {
-            "fence-peer" if state.declines && !state.replica.is_primary() => question.answer(false),
+            "fence-peer" if state.declines && !state.replica.is_primary() => {
+                question.answer(Verdict::Stay);
+            }
             "fence-peer" => {
                 state.questions.push(question);
                 state.number = state.number.wrapping_add(1);
@@ -289,12 +294,12 @@ impl Mirror {
     }
 
     /// The engine's answer to the question with this number. An answer to an older one is ignored:
-    /// the copies were connected in between.
+    /// the replicas were connected in between.
     pub(super) fn go_alone(&self, number: u32) {
         let mut state = self.state();
         if number == state.number {
             state.went_alone = true;
-            state.questions.drain(..).for_each(|question| question.answer(true));
+            state.questions.drain(..).for_each(|question| question.answer(Verdict::GoAlone));
             self.publish(&mut state);
         }
     }
@@ -304,15 +309,15 @@ impl Mirror {
     fn publish(&self, state: &mut State) {
         // The kernel's question and its answer may overtake the event of the lost connection.
         let is_outdated =
-            state.copy == CopyState::Synced && !status::read(self.volume.id.0).connected;
-        let copy = match state.copy {
-            _ if state.silence >= self.setup.disk_timeout => CopyState::Unusable,
-            _ if is_outdated => CopyState::Unsure,
-            copy => copy,
+            state.usability == ReplicaState::Synced && !status::read(self.volume.id.0).connected;
+        let usability = match state.usability {
+            _ if state.silence >= self.setup.disk_timeout => ReplicaState::Unusable,
+            _ if is_outdated => ReplicaState::Unsure,
+            usability => usability,
         };
         let earlier_id = state.metadata.and_then(|found| found.earlier_id);
-        let status = CopyStatus {
-            state: copy,
+        let status = ReplicaStatus {
+            state: usability,
             asks: !state.questions.is_empty(),
             is_stalled: state.is_stalled,
             is_ahead: earlier_id.is_some(),
@@ -322,7 +327,7 @@ impl Mirror {
         let news = Some((status, state.number));
         if state.told != news {
             state.told = news;
-            self.volume.node.say(&FromVolume::Copy(self.volume.id, status, state.number));
+            self.volume.node.report(&FromVolume::Copy(self.volume.id, status, state.number));
         }
     }
 }

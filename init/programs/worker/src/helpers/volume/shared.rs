@@ -23,7 +23,7 @@ use kodo_sys::reservation::Reservations;
 use super::partition::{self, APPEARS, Partition};
 use super::trim::Trim;
 use super::usage::Monitor;
-use super::{Order, Outcome, Volume, file_system, format, repair};
+use super::{Outcome, Task, Volume, file_system, format, repair};
 
 /// Interval at which the disk is checked, and on the holder its reservation.
 const CHECK: Duration = Duration::from_secs(1);
@@ -36,7 +36,7 @@ struct Held {
     disk: Reservations,
 }
 
-pub(super) fn serve(volume: &Volume, setup: &SharedSetup, orders: &Receiver<Order>) {
+pub(super) fn serve(volume: &Volume, setup: &SharedSetup, orders: &Receiver<Task>) {
     let kind = setup.partition.file_system;
     let patience = clock::boottime() + APPEARS;
     let mut held = None::<Held>;
@@ -67,7 +67,7 @@ pub(super) fn serve(volume: &Volume, setup: &SharedSetup, orders: &Receiver<Orde
         });
         volume.usable(found.is_ok());
         match orders.recv_timeout(CHECK) {
-            Ok(Order::Mount(token, _)) => {
+            Ok(Task::Mount(token, _)) => {
                 let done = find(setup).and_then(Held::open).and_then(|new| {
                     let held = held.insert(new);
                     seize(&held.disk, setup, &volume.wanted, |text| volume.log(Class::INFO, text))?;
@@ -82,7 +82,7 @@ pub(super) fn serve(volume: &Volume, setup: &SharedSetup, orders: &Receiver<Orde
                     file_system::grow(&held.partition.path(), kind, volume);
                 }
             }
-            Ok(Order::Unmount(token)) => {
+            Ok(Task::Unmount(token)) => {
                 let done = file_system::unmount(volume, || {
                     held.iter().try_for_each(|reservation| reservation.release(setup))
                 });
@@ -92,7 +92,7 @@ pub(super) fn serve(volume: &Volume, setup: &SharedSetup, orders: &Receiver<Orde
                 }
                 volume.done(token, done);
             }
-            Ok(Order::Operator(token, VolumeAction::Grow)) => {
+            Ok(Task::Operator(token, VolumeAction::Grow)) => {
                 // The disk refuses this while another node has it reserved.
                 let grown = found.and_then(|found| found.enlarge().map(|()| found));
                 if volume.obeyed(token, grown.clone().map(drop))
@@ -101,14 +101,14 @@ pub(super) fn serve(volume: &Volume, setup: &SharedSetup, orders: &Receiver<Orde
                     file_system::grow(&found.path(), kind, volume);
                 }
             }
-            Ok(Order::Operator(token, _)) => {
+            Ok(Task::Operator(token, _)) => {
                 volume.obeyed(token, Err("the only action for a shared volume is grow".to_owned()));
             }
-            Ok(Order::Ask(question, asker)) => asker.reply(|| {
+            Ok(Task::Ask(question, asker)) => asker.reply(|| {
                 reply(volume, &question, mounted, found.err()).map(|()| Progress::default())
             }),
             Err(RecvTimeoutError::Timeout) => trim.advance(volume, mounted.then_some(size)),
-            Ok(Order::Look) => {}
+            Ok(Task::Look) => {}
             Err(RecvTimeoutError::Disconnected) => return,
         }
     }

@@ -24,7 +24,7 @@ use kodo_sys::process::Child;
 use kodo_sys::root::Root;
 use kodo_sys::{Result, clock, seqpacket};
 
-use super::{MOUNTED, Order, Outcome, Volume, file_system};
+use super::{MOUNTED, Outcome, Task, Volume, file_system};
 
 /// Time between two rounds.
 const ROUND: Duration = Duration::from_secs(1);
@@ -63,7 +63,7 @@ pub(crate) fn child(mut parent: Link) -> Result<()> {
     Ok(())
 }
 
-pub(super) fn serve(volume: &Volume, setup: &SyncSetup, orders: &Receiver<Order>) {
+pub(super) fn serve(volume: &Volume, setup: &SyncSetup, orders: &Receiver<Task>) {
     let apart_since = Some(Duration::ZERO);
     let facts = VolumeFacts { kind: VolumeKind::Synced, apart_since, ..VolumeFacts::default() };
     volume.facts(facts);
@@ -76,12 +76,12 @@ pub(super) fn serve(volume: &Volume, setup: &SyncSetup, orders: &Receiver<Order>
     let mut regular = Round::Follow;
     loop {
         match orders.recv_timeout(ROUND) {
-            Ok(Order::Mount(token, why)) => {
+            Ok(Task::Mount(token, why)) => {
                 let taken = synced.take(why);
                 regular = if taken.is_ok() { Round::Own } else { Round::Follow };
                 volume.done(token, taken);
             }
-            Ok(Order::Unmount(token)) => {
+            Ok(Task::Unmount(token)) => {
                 if std::mem::replace(&mut regular, Round::Follow) == Round::Own
                     && let Err(why) = synced.release()
                 {
@@ -89,12 +89,12 @@ pub(super) fn serve(volume: &Volume, setup: &SyncSetup, orders: &Receiver<Order>
                 }
                 volume.done(token, Ok(()));
             }
-            Ok(Order::Operator(token, _)) => {
+            Ok(Task::Operator(token, _)) => {
                 volume.obeyed(token, Err("a synced directory has no such action".to_owned()));
             }
-            Ok(Order::Ask(..)) => {}
+            Ok(Task::Ask(..)) => {}
             // The round has counted its failure.
-            Ok(Order::Look) | Err(RecvTimeoutError::Timeout) => drop(synced.round(regular)),
+            Ok(Task::Look) | Err(RecvTimeoutError::Timeout) => drop(synced.round(regular)),
             Err(RecvTimeoutError::Disconnected) => return,
         }
     }

@@ -12,7 +12,7 @@ use kodo_api::Defect;
 /// Time without a defect that confirms an image. A group that ran for as long works with it.
 const HEALTHY: Duration = Duration::from_secs(20);
 /// Time to become healthy, after the time that a node waits for the others when it boots.
-const PATIENCE: Duration = Duration::from_secs(120);
+const TIMEOUT: Duration = Duration::from_secs(120);
 /// Time for which a group must stay barred. A node that is the last one retries meanwhile.
 const BARRED: Duration = Duration::from_secs(10);
 /// Length of the probation: more than a rolling upgrade takes.
@@ -53,7 +53,7 @@ impl Judge {
     /// `joined` is the time by which a healthy node is a member.
     pub(super) fn new(joined: Duration) -> Judge {
         Judge {
-            deadline: joined + PATIENCE,
+            deadline: joined + TIMEOUT,
             healthy_since: None,
             barred_since: None,
             confirmed_at: None,
@@ -71,7 +71,7 @@ impl Judge {
             }
         }
         if sample.catching_up {
-            self.deadline = self.deadline.max(now + PATIENCE);
+            self.deadline = self.deadline.max(now + TIMEOUT);
         }
         let barred = matches!(&sample.defect, Some(Defect::Failed(failure)) if !self.proven.contains(failure));
         let lasts = |since: &mut Option<Duration>, holds: bool, time: Duration| {

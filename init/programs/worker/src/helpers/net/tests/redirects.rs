@@ -8,7 +8,7 @@ use kodo_sys::veth::VethPair;
 
 use super::{in_new_network, port};
 
-const PATIENCE: Duration = Duration::from_secs(5);
+const TIMEOUT: Duration = Duration::from_secs(5);
 /// The other router, to which the redirects point.
 const OTHER: [u8; 6] = [2, 0, 0, 0, 0, 0x77];
 const OWN: Ipv4Addr = Ipv4Addr::new(192, 168, 0, 18);
@@ -123,7 +123,7 @@ fn ipv6_redirects_change_nothing() {
         let socket = UdpSocket::bind("[::]:0").unwrap();
         socket.send_to(b"hello", (far, 9)).unwrap();
         let is_udp = |frame: &[u8]| frame[12..14] == IPV6 && frame[20] == 17;
-        let seen = wire.listen(PATIENCE, is_udp);
+        let seen = wire.listen(TIMEOUT, is_udp);
         let packet = seen.last().filter(|frame| is_udp(frame)).expect("a packet");
         assert_eq!(packet[..6], router, "the redirect was taken");
     });

@@ -8,7 +8,7 @@ use std::time::Instant;
 
 use kodo_config::Cluster;
 use kodo_generators::haproxy;
-use kodo_processes::proxy::Wish;
+use kodo_processes::proxy::Desired;
 use kodo_settings::haproxy::{LOCAL, LOCAL_CONFIGURATION};
 
 use super::super::local::{Local, Progress};
@@ -118,7 +118,7 @@ server = [{{ address = "10.9.9.1:3306" }}, {{ address = "10.9.9.2:3306", backup 
         loop {
             self.local.chosen.extend(self.master().chosen(&self.instance).unwrap_or_default());
             self.local
-                .write(self.home.path(), &self.instance, &self.marks, &Wish::default())
+                .write(self.home.path(), &self.instance, &self.marks, &Desired::default())
                 .unwrap();
             assert_eq!(
                 self.local.progress(Duration::ZERO, self.instance.port),

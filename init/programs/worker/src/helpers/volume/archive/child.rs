@@ -27,7 +27,7 @@ use crate::helpers::volume::durable::obstacle;
 /// The directory in the root of an export where the helper shows the volume's files.
 pub(super) const FILES: &str = "files";
 /// Time that a request waits for the disk before it is answered with `Wait`.
-const PATIENCE: Duration = Duration::from_secs(1);
+const TIMEOUT: Duration = Duration::from_secs(1);
 /// Characters of a reason for a failure, which may quote an archive.
 const REASON: usize = 240;
 
@@ -59,7 +59,7 @@ pub(super) struct Stage {
 
 /// What the transfer needs of the helper.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
-pub(super) enum Wish {
+pub(super) enum Need {
     /// Nothing: there was only a `Hello`, which may be a replay.
     Unproven,
     Nothing,
@@ -78,7 +78,7 @@ pub(super) enum Wish {
 }
 
 /// The reply to a [`Step`]. The error says why its request has no answer.
-pub(super) type Reply = Outcome<Wish>;
+pub(super) type Reply = Outcome<Need>;
 
 pub(crate) fn run(mut parent: Link) -> Result<()> {
     let Some((setup, _)) = parent.receive::<Setup>()? else { return Ok(()) };
@@ -93,7 +93,7 @@ pub(crate) fn run(mut parent: Link) -> Result<()> {
             memory.set_len(0)?;
             memory.write_all_at(answer, 0)?;
         }
-        parent.send::<Reply>(&answer.map(|_| session.wish.clone()))?;
+        parent.send::<Reply>(&answer.map(|_| session.need.clone()))?;
     }
     session.close();
     Ok(())
@@ -113,13 +113,13 @@ pub(super) struct Session {
     worked: Option<Outcome<Summary>>,
     /// Removes what an import has left.
     cleaner: Option<JoinHandle<()>>,
-    pub(super) wish: Wish,
+    pub(super) need: Need,
 }
 
 /// The thread that works on the disk.
 struct Worker {
     thread: JoinHandle<()>,
-    news: Receiver<News>,
+    news: Receiver<WorkerEvent>,
     /// The way for the pieces of an import, until the last one.
     pieces: Option<Sender<Vec<u8>>>,
 }
@@ -131,7 +131,7 @@ enum Work {
     Import,
 }
 
-enum News {
+enum WorkerEvent {
     /// A piece of an export, and the size of the archive.
     Piece(Vec<u8>, u64),
     /// An import needs its next piece.
@@ -150,7 +150,7 @@ impl Session {
             worker: None,
             worked: None,
             cleaner: None,
-            wish: Wish::Unproven,
+            need: Need::Unproven,
         }
     }
 
@@ -160,7 +160,7 @@ impl Session {
         let serial = first.wrapping_add(step.number);
         let foreign = || "the request is damaged, or belongs to another transfer".to_owned();
         let request = Request::open(sealed, &key, serial).ok_or_else(foreign)?;
-        if step.number == self.last.0 + 1 && !matches!(self.wish, Wish::End(_)) {
+        if step.number == self.last.0 + 1 && !matches!(self.need, Need::End(_)) {
             let answer = self.answer(request, &step.stage).unwrap_or_else(|why| {
                 let printable = why.chars().map(|c| if c.is_control() { '?' } else { c });
                 Answer::Failed(printable.take(REASON).collect())
@@ -195,12 +195,12 @@ impl Session {
             (direction, Request::Prepare(plan)) if self.worker.is_none() => {
                 let plan =
                     Plan { in_place: plan.in_place && direction == Direction::Import, ..plan };
-                self.wish = Wish::Prepare(plan.clone());
+                self.need = Need::Prepare(plan.clone());
                 self.plan = plan;
                 Ok(if self.plan.in_place && !is_prepared { Answer::Wait } else { Answer::Written })
             }
             (Direction::Export, Request::Read { stop }) => {
-                self.wish = if stop { Wish::Hold } else { Wish::Snapshot };
+                self.need = if stop { Need::Hold } else { Need::Snapshot };
                 if is_prepared && (stage.is_held || !stop) {
                     self.next_piece(Work::Export)
                 } else if self.worker.is_none() {
@@ -210,11 +210,11 @@ impl Session {
                 }
             }
             (Direction::Export, Request::List) => {
-                self.wish = Wish::List;
+                self.need = Need::List;
                 if is_prepared { self.next_piece(Work::List) } else { Ok(Answer::Wait) }
             }
             (Direction::Import, Request::Write(bytes)) => {
-                self.wish = Wish::Nothing;
+                self.need = Need::Nothing;
                 Ok(if self.feed(Some(bytes))? { Answer::Written } else { Answer::Wait })
             }
             (Direction::Import, Request::Replace) => {
@@ -224,7 +224,7 @@ impl Session {
                 if self.worked.is_none() {
                     self.feed(None)?;
                 }
-                self.wish = if self.worked.is_some() { Wish::Replace } else { Wish::Nothing };
+                self.need = if self.worked.is_some() { Need::Replace } else { Need::Nothing };
                 Ok(Answer::Wait)
             }
             (_, Request::Cancel) => Err("`kodo` cancelled it".to_owned()),
@@ -237,10 +237,12 @@ impl Session {
             return result.map(Answer::Done);
         }
         match self.news(work)? {
-            Some(News::Piece(bytes, total)) => return Ok(Answer::Piece { bytes, total }),
+            Some(WorkerEvent::Piece(bytes, total)) => return Ok(Answer::Piece { bytes, total }),
             // The helper checks the snapshot once more before the next request.
-            Some(News::Ended(result)) => self.worked = Some(result.map_err(|why| why.to_string())),
-            Some(News::Hungry) | None => {}
+            Some(WorkerEvent::Ended(result)) => {
+                self.worked = Some(result.map_err(|why| why.to_string()));
+            }
+            Some(WorkerEvent::Hungry) | None => {}
         }
         Ok(Answer::Wait)
     }
@@ -248,7 +250,7 @@ impl Session {
     /// Gives an import its next piece, or the end of its input. False if it does not need that yet.
     fn feed(&mut self, piece: Option<Vec<u8>>) -> Outcome<bool> {
         match (self.news(Work::Import)?, self.worker.as_mut()) {
-            (Some(News::Hungry), Some(worker)) => {
+            (Some(WorkerEvent::Hungry), Some(worker)) => {
                 match piece.zip(worker.pieces.as_ref()) {
                     // If the worker has failed meanwhile, its next news is the reason.
                     Some((piece, pieces)) => drop(pieces.send(piece)),
@@ -256,11 +258,11 @@ impl Session {
                 }
                 return Ok(true);
             }
-            (Some(News::Ended(Ok(summary))), _) => self.worked = Some(Ok(summary)),
-            (Some(News::Ended(Err(error))), _) if self.plan.in_place => {
+            (Some(WorkerEvent::Ended(Ok(summary))), _) => self.worked = Some(Ok(summary)),
+            (Some(WorkerEvent::Ended(Err(error))), _) if self.plan.in_place => {
                 return Err(error.to_string());
             }
-            (Some(News::Ended(Err(error))), _) => {
+            (Some(WorkerEvent::Ended(Err(error))), _) => {
                 return Err(format!("{error}. The volume's files are unchanged"));
             }
             _ => {}
@@ -269,10 +271,10 @@ impl Session {
     }
 
     /// The worker's next news, if it comes soon. Starts the worker first.
-    fn news(&mut self, work: Work) -> Outcome<Option<News>> {
+    fn news(&mut self, work: Work) -> Outcome<Option<WorkerEvent>> {
         let Session { root, plan, setup, .. } = self;
         let start = || Worker::start(work, root.clone(), plan.clone(), setup.durable.clone());
-        match self.worker.get_or_insert_with(start).news.recv_timeout(PATIENCE) {
+        match self.worker.get_or_insert_with(start).news.recv_timeout(TIMEOUT) {
             Ok(news) => Ok(Some(news)),
             Err(RecvTimeoutError::Timeout) => Ok(None),
             Err(RecvTimeoutError::Disconnected) => Err("the transfer has ended".to_owned()),
@@ -281,7 +283,7 @@ impl Session {
 
     /// Stops the worker, and then removes what an import has left: its own files, or the old ones.
     fn end(&mut self, result: Outcome) {
-        self.wish = Wish::End(result);
+        self.need = Need::End(result);
         let worker = self.worker.take().map(|worker| worker.thread);
         let root = self.root.clone();
         if self.setup.direction == Direction::Import && self.cleaner.is_none() {
@@ -318,18 +320,18 @@ impl Worker {
             let result = match work {
                 Work::Export => export(&root.join(FILES), &plan.paths, report),
                 Work::List => {
-                    let pieces = Outgoing(|piece| report(News::Piece(piece, 0)));
+                    let pieces = Outgoing(|piece| report(WorkerEvent::Piece(piece, 0)));
                     let out = BufWriter::with_capacity(PIECE, pieces);
                     pack::list(&root.join(FILES), &plan.paths, out)
                 }
                 Work::Import => {
-                    let next = || report(News::Hungry).map(|()| input.recv().ok());
+                    let next = || report(WorkerEvent::Hungry).map(|()| input.recv().ok());
                     let input = Incoming { next: Some(next), piece: Cursor::default() };
                     import(&root, &plan, &durable, input)
                 }
             };
             // Nobody waits for the result of a cancelled transfer.
-            let _ = report(News::Ended(result));
+            let _ = report(WorkerEvent::Ended(result));
         });
         Worker { thread, news, pieces: Some(pieces) }
     }
@@ -337,9 +339,13 @@ impl Worker {
 
 /// Packs files below `root` into an archive, and passes it to `report` piece by piece, each with
 /// the estimated total size.
-fn export(root: &Path, paths: &Paths, report: impl Fn(News) -> Result<()>) -> Result<Summary> {
+fn export(
+    root: &Path,
+    paths: &Paths,
+    report: impl Fn(WorkerEvent) -> Result<()>,
+) -> Result<Summary> {
     let total = pack::size(root, paths)?;
-    let pieces = Outgoing(|piece| report(News::Piece(piece, total)));
+    let pieces = Outgoing(|piece| report(WorkerEvent::Piece(piece, total)));
     pack::pack(root, paths, BufWriter::with_capacity(PIECE, pieces))
 }
 

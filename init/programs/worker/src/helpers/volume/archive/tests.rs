@@ -10,7 +10,7 @@ use kodo_engine::Key;
 use kodo_sealed::archive::{Answer, PIECE, Paths, Plan, Request, read_list};
 use tempfile::TempDir;
 
-use super::child::{FILES, Session, Setup, Stage, Step, Wish};
+use super::child::{FILES, Need, Session, Setup, Stage, Step};
 use super::staging::Staging;
 
 const KEY: Key = Key([7; 32]);
@@ -83,7 +83,7 @@ impl Operator {
         let Some(Answer::Session(first)) = Answer::open(answer, &KEY, 9) else {
             panic!("no session")
         };
-        assert_eq!(session.wish, Wish::Unproven);
+        assert_eq!(session.need, Need::Unproven);
         Operator { session, first, number: 0 }
     }
 
@@ -112,7 +112,7 @@ fn export(root: &Path, paths: Paths) -> Vec<u8> {
     assert_eq!(operator.ask(&Request::Prepare(plan), &RUNNING), Answer::Written);
     let read = Request::Read { stop: true };
     assert_eq!(operator.ask(&read, &RUNNING), Answer::Wait);
-    assert_eq!(operator.session.wish, Wish::Hold);
+    assert_eq!(operator.session.need, Need::Hold);
     let mut archive = Vec::new();
     loop {
         match operator.ask(&read, &SHOWN) {
@@ -139,7 +139,7 @@ fn import(root: &Path, archive: &[u8], paths: &Paths) -> Result<(), String> {
             Answer::Written => drop(pieces.next()),
             Answer::Done(_) => break Ok(()),
             Answer::Failed(why) => break Err(why),
-            _ if operator.session.wish == Wish::Replace => {
+            _ if operator.session.need == Need::Replace => {
                 stage.replaced = Some(staging.objection(paths, &[]).map_or(Ok(()), Err));
                 if stage.replaced == Some(Ok(())) {
                     staging.commit(paths).unwrap();
@@ -185,7 +185,7 @@ fn list_has_the_files_that_an_import_deletes() {
     loop {
         match operator.ask(&Request::List, &SHOWN) {
             Answer::Piece { bytes, .. } => list.extend(bytes),
-            Answer::Wait => assert_eq!(operator.session.wish, Wish::List),
+            Answer::Wait => assert_eq!(operator.session.need, Need::List),
             Answer::Done(_) => break,
             other => panic!("{other:?}"),
         }
@@ -237,7 +237,7 @@ fn replayed_request_has_no_effect() {
         let sealed = Request::Read { stop: true }.seal(&KEY, serial, [0; 12]).unwrap();
         assert!(new.session.exchange(&step, sealed).is_err());
     }
-    assert_eq!(new.session.wish, Wish::Unproven);
+    assert_eq!(new.session.need, Need::Unproven);
 }
 
 #[test]

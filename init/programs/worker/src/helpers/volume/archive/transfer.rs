@@ -14,7 +14,7 @@ use kodo_sealed::archive::Plan;
 use kodo_sys::process::Child;
 use kodo_sys::{Result, clock, seqpacket};
 
-use super::child::{FILES, Reply, Setup, Stage, Step, Wish};
+use super::child::{FILES, Need, Reply, Setup, Stage, Step};
 use super::staging::Staging;
 use super::view::View;
 use super::{IDLE, Server, hold_while_erased};
@@ -27,7 +27,7 @@ pub(super) struct Transfer {
     direction: Direction,
     pub(super) asked_at: Duration,
     /// The child's latest wish.
-    wish: Wish,
+    need: Need,
     plan: Plan,
     stage: Stage,
     /// The files of an export.
@@ -40,12 +40,12 @@ pub(super) struct Transfer {
 
 impl Transfer {
     fn is_active(&self) -> bool {
-        !matches!(self.wish, Wish::Unproven | Wish::End(_))
+        !matches!(self.need, Need::Unproven | Need::End(_))
     }
 
     /// Whether the backup program may write the new files now.
     pub(super) fn awaits_backup(&self) -> bool {
-        self.direction == Direction::Import && self.plan.from_backup && self.wish == Wish::Nothing
+        self.direction == Direction::Import && self.plan.from_backup && self.need == Need::Nothing
     }
 
     pub(super) fn has_snapshot(&self) -> bool {
@@ -106,7 +106,7 @@ impl Server<'_> {
         }
         let transfer = self.transfer.as_mut().filter(|transfer| transfer.direction == direction);
         let transfer = transfer.ok_or_else(|| format!("the {direction} has ended on this node"))?;
-        let wish = match transfer.ask(relayed, memory) {
+        let need = match transfer.ask(relayed, memory) {
             Ok(reply) => reply?,
             Err(error) => {
                 let why = format!("the process of the {direction} failed: {error}");
@@ -114,26 +114,26 @@ impl Server<'_> {
                 return Err(why);
             }
         };
-        let before = std::mem::replace(&mut transfer.wish, wish.clone());
-        if let Wish::Prepare(plan) = &wish {
+        let before = std::mem::replace(&mut transfer.need, need.clone());
+        if let Need::Prepare(plan) = &need {
             transfer.plan = plan.clone();
         }
-        transfer.is_list |= wish == Wish::List;
-        transfer.holds = match &wish {
-            Wish::Hold => true,
-            Wish::Prepare(plan) => plan.in_place,
-            Wish::Replace => transfer.stage.replaced.is_none(),
+        transfer.is_list |= need == Need::List;
+        transfer.holds = match &need {
+            Need::Hold => true,
+            Need::Prepare(plan) => plan.in_place,
+            Need::Replace => transfer.stage.replaced.is_none(),
             _ => false,
         };
         self.volume.hold(Hold::Transfer, transfer.holds);
         let title = transfer.title();
-        if before == Wish::Unproven && wish != before {
+        if before == Need::Unproven && need != before {
             let what = if transfer.is_list { "files listed" } else { &title };
             self.volume.log(Class::INFO, &format!("{what} by operator {}", relayed.operator));
         }
-        match &wish {
-            Wish::End(_) if wish == before || transfer.is_list => {}
-            Wish::End(result) => self.log_end(&title, result),
+        match &need {
+            Need::End(_) if need == before || transfer.is_list => {}
+            Need::End(result) => self.log_end(&title, result),
             _ => {}
         }
         Ok(())
@@ -145,22 +145,22 @@ impl Server<'_> {
         let is_new = transfer.stage.prepared.is_none();
         let files = export_home(self.volume).join(FILES);
         let mut show = |view: Outcome<View>| Some(view.map(|view| transfer.view = Some(view)));
-        match (transfer.direction, &transfer.wish) {
-            (Direction::Export, Wish::Snapshot) if is_new => {
+        match (transfer.direction, &transfer.need) {
+            (Direction::Export, Need::Snapshot) if is_new => {
                 let snapshot = Snapshot::take(self.volume, &files);
                 transfer.stage.prepared = show(snapshot.map(Box::new).map(View::Snapshot));
             }
-            (Direction::Export, Wish::Hold | Wish::List) if is_new => {
+            (Direction::Export, Need::Hold | Need::List) if is_new => {
                 transfer.stage.prepared =
                     show(View::bind(&file_system::place(&self.volume.name), files));
             }
-            (Direction::Import, Wish::Prepare(_)) if is_new && is_quiet => {
+            (Direction::Import, Need::Prepare(_)) if is_new && is_quiet => {
                 transfer.stage.prepared = Some(self.erase(&transfer.plan));
             }
-            (Direction::Import, Wish::Replace) if is_quiet => {
+            (Direction::Import, Need::Replace) if is_quiet => {
                 transfer.stage.replaced = Some(self.replace(&transfer.plan));
             }
-            (_, Wish::End(_)) => transfer.view = None,
+            (_, Need::End(_)) => transfer.view = None,
             _ => {}
         }
     }
@@ -185,7 +185,7 @@ impl Server<'_> {
             link,
             direction,
             asked_at: clock::boottime(),
-            wish: Wish::Unproven,
+            need: Need::Unproven,
             plan: Plan::default(),
             stage: Stage::default(),
             view: None,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use kodo_node::fact::Class;
-use kodo_node::io::{CopyState, Problem, VolumeFacts};
+use kodo_node::io::{Problem, ReplicaState, VolumeFacts};
 use kodo_sys::clock;
 use kodo_sys::disk::Disk;
 
@@ -162,7 +162,7 @@ impl<'m> Attachment<'m> {
         self.pause = REATTACH[0];
         self.seen.clear();
         let mut state = mirror.state();
-        state.copy = CopyState::Unusable;
+        state.usability = ReplicaState::Unusable;
         state.metadata = None;
         state.discards = None;
         state.partition.clear();

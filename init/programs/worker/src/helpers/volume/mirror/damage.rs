@@ -5,7 +5,7 @@
 
 use std::path::Path;
 
-use kodo_node::io::{CopyState, Problem};
+use kodo_node::io::{Problem, ReplicaState};
 use kodo_sys::disk::Disk;
 
 use super::Mirror;
@@ -72,10 +72,10 @@ impl Mirror {
     /// The regular examination. A read error is left to DRBD, which detaches a failed disk.
     pub(super) fn patrol(&self, partition: &Path) {
         let state = self.state();
-        let copy = state.copy;
+        let usability = state.usability;
         let primary = state.replica.is_primary();
         drop(state);
-        if copy == CopyState::Unusable {
+        if usability == ReplicaState::Unusable {
             return;
         }
         // No event announces that a new generation has reached the disk.
@@ -90,7 +90,7 @@ impl Mirror {
         if !primary {
             // The reason was logged, and the node reports its replica as unusable.
             let _ = self.require_sound(partition);
-        } else if copy == CopyState::Synced {
+        } else if usability == ReplicaState::Synced {
             // As after a disk failure, the node resets itself, and the other one takes over.
             self.refuse(Problem::Damaged);
         } else if self.state().facts.problem.replace(Problem::DamagedInUse).is_none() {
@@ -102,7 +102,7 @@ impl Mirror {
     pub(super) fn refuse(&self, problem: Problem) {
         let mut state = self.state();
         state.facts.problem = Some(problem);
-        state.copy = CopyState::Unusable;
+        state.usability = ReplicaState::Unusable;
         self.volume.alert(problem.text());
         self.volume.facts(state.facts);
         self.publish(&mut state);

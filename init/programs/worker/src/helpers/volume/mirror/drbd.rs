@@ -19,7 +19,7 @@ const FILL: &str = "--c-fill-target=4M";
 
 const CONNECTION: [&str; 8] = [
     "--protocol=C",
-    // Seconds and tenths: after this time without an answer the other copy is lost.
+    // Seconds and tenths: after this time without an answer the other replica is lost.
     "--ping-int=1",
     "--ping-timeout=5",
     // So it is when its disk takes three times six seconds for a write.
@@ -85,7 +85,7 @@ impl Drbd {
         // After a loss of power the kernel refuses the disk before this.
         self.metadata(partition, &["apply-al"])?;
         let disk = &*partition.to_string_lossy();
-        // With this fencing the kernel freezes the writes of a copy that lost the other one, and
+        // With this fencing the kernel freezes the writes of a replica that lost the other one, and
         // asks before it goes on.
         let fencing = "--fencing=resource-and-stonith";
         let tenths = format!("--disk-timeout={}", self.disk_timeout.as_millis() / 100);
@@ -108,8 +108,8 @@ impl Drbd {
         run(METADATA, &[&disk[..], action].concat())
     }
 
-    /// Connects to the other copy, now and whenever it can be reached again. If the copies have
-    /// diverged, this one loses if it `discards`.
+    /// Connects to the other replica, now and whenever it can be reached again. If the replicas
+    /// have diverged, this one loses if it `discards`.
     pub(super) fn connect(
         &self,
         setup: &MirrorSetup,
@@ -124,29 +124,29 @@ impl Drbd {
         run(SETUP, &arguments)
     }
 
-    /// Ends the connection to a primary. Without force the copy here would become outdated.
+    /// Ends the connection to a primary. Without force the replica here would become outdated.
     pub(super) fn disconnect(&self, setup: &MirrorSetup) -> Result<(), String> {
         let [own, peer] = [setup.own, setup.peer].map(end);
         run(SETUP, &["disconnect", &own, &peer, "--force"])
     }
 
-    /// Declares two connected copies without data as equal, which saves the first resync.
+    /// Declares two connected replicas without data as equal, which saves the first resync.
     pub(super) fn skip_first_sync(&self) -> Result<(), String> {
         run(SETUP, &["new-current-uuid", "--clear-bitmap", &self.minor])
     }
 
-    /// Makes the copy here the primary. If the other one cannot be reached, the kernel asks first,
-    /// and this waits for the answer.
+    /// Makes the replica here the primary. If the other one cannot be reached, the kernel asks
+    /// first, and this waits for the answer.
     pub(super) fn promote(&self) -> Result<(), String> {
         run(SETUP, &["primary", &self.minor])
     }
 
-    /// Makes the copy here a secondary.
+    /// Makes the replica here a secondary.
     pub(super) fn demote(&self) -> Result<(), String> {
         run(SETUP, &["secondary", &self.minor])
     }
 
-    /// Marks the other copy as outdated, whatever is known of it.
+    /// Marks the other replica as outdated, whatever is known of it.
     pub(super) fn force(&self) -> Result<(), String> {
         run(SETUP, &["primary", &self.minor, "--force"]).and_then(|()| self.demote())
     }
@@ -162,7 +162,7 @@ impl Drbd {
         run(SETUP, &["resize", &self.minor])
     }
 
-    /// Compares the two copies. The kernel reports the differences.
+    /// Compares the two replicas. The kernel reports the differences.
     pub(super) fn compare(&self) -> Result<(), String> {
         run(SETUP, &["verify", &self.minor, "--start=0"])
     }

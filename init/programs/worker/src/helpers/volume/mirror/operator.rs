@@ -1,20 +1,20 @@
-//! Operators' orders for a copy. Each is refused unless the state of the copy allows it.
+//! Operators' commands for a replica. Each is refused unless the state of the replica allows it.
 
 use std::time::Duration;
 
 use kodo_api::VolumeAction;
 use kodo_node::fact::Class;
-use kodo_node::io::{CopyState, Token, VolumeFacts};
+use kodo_node::io::{ReplicaState, Token, VolumeFacts};
 use kodo_sys::clock;
 
 use super::{Mirror, status};
 use crate::helpers::volume::{Outcome, disk, file_system, partition};
 
-/// An order to discard ends if the copies do not connect within this time.
+/// A command to discard ends if the replicas do not connect within this time.
 const DISCARDS: Duration = Duration::from_secs(30);
 
 impl Mirror {
-    pub(super) fn obey(&self, token: Token, action: VolumeAction, mounted: bool) {
+    pub(super) fn execute_command(&self, token: Token, action: VolumeAction, mounted: bool) {
         let begun = self.volume.obeyed(token, self.begin(action, mounted));
         if begun && action == VolumeAction::Grow && mounted {
             file_system::grow(&self.drbd.device(), self.setup.partition.file_system, &self.volume);
@@ -24,7 +24,7 @@ impl Mirror {
     /// Carries `vouch` out as the answer to the kernel's question. False if it has none.
     pub(in crate::helpers::volume) fn vouch_while_asking(&self, token: Token) -> bool {
         let state = self.state();
-        let question = (state.copy == CopyState::Unsure && !state.questions.is_empty())
+        let question = (state.usability == ReplicaState::Unsure && !state.questions.is_empty())
             .then_some(state.number);
         drop(state);
         question.is_some_and(|number| {
@@ -35,7 +35,7 @@ impl Mirror {
 
     fn begin(&self, action: VolumeAction, in_use: bool) -> Outcome {
         let state = self.state();
-        let copy = state.copy;
+        let usability = state.usability;
         let facts = state.facts;
         let disputed = state.is_disputed();
         let refused = state.is_refused();
@@ -45,7 +45,9 @@ impl Mirror {
         match action {
             _ if refused => refuse("the replica on this node is not in use: see `kodo status`"),
             VolumeAction::Vouch
-                if (copy == CopyState::Unsure || disputed) && !in_use && !link.connected =>
+                if (usability == ReplicaState::Unsure || disputed)
+                    && !in_use
+                    && !link.connected =>
             {
                 self.state().facts =
                     VolumeFacts { apart_since: Some(clock::boottime()), ..VolumeFacts::default() };
@@ -57,7 +59,9 @@ impl Mirror {
             VolumeAction::Vouch => {
                 refuse("vouch is for a replica that is complete, but MAY BE OLD")
             }
-            VolumeAction::Keep if facts.contested && (in_use || copy == CopyState::Alone) => {
+            VolumeAction::Keep
+                if facts.contested && (in_use || usability == ReplicaState::Alone) =>
+            {
                 self.volume
                     .log(Class::INFO, "overwriting the blocks that differ on the other node");
                 self.state().facts.contested = false;
@@ -76,7 +80,7 @@ impl Mirror {
                 Ok(())
             }
             _ if link.resync.is_some() => refuse("a resync is in progress: repeat this after it"),
-            _ if copy != CopyState::Synced => refuse("the replicas are not in sync"),
+            _ if usability != ReplicaState::Synced => refuse("the replicas are not in sync"),
             _ if link.comparison.is_some() => {
                 refuse("a comparison is in progress: repeat this after it")
             }

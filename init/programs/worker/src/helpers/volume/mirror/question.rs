@@ -1,8 +1,8 @@
 //! The kernel's questions about volumes.
 //!
-//! When a copy has lost the other one, the kernel runs this program with the command `fence-peer`,
-//! and reads the answer from its exit status. The program passes the question to the helper and
-//! waits. It is also run to tell that the copies have diverged.
+//! When a replica has lost the other one, the kernel runs this program with the command
+//! `fence-peer`, and reads the answer from its exit status. The program passes the question to the
+//! helper and waits. It is also run to tell that the replicas have diverged.
 
 use std::io::{BufRead as _, BufReader, Read as _, Write as _};
 use std::os::unix::net::{UnixListener, UnixStream};
@@ -48,10 +48,17 @@ pub(crate) fn ask(arguments: &[String]) -> ExitCode {
 #[derive(Debug)]
 pub(super) struct Question(UnixStream);
 
+/// The answer to DRBD's question.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verdict {
+    GoAlone,
+    Stay,
+}
+
 impl Question {
-    pub(super) fn answer(mut self, alone: bool) {
+    pub(super) fn answer(mut self, verdict: Verdict) {
         // If this fails, the program was killed, and the kernel changes nothing.
-        let _ = self.0.write_all(&[if alone { GO_ALONE } else { STAY }]);
+        let _ = self.0.write_all(&[if verdict == Verdict::GoAlone { GO_ALONE } else { STAY }]);
     }
 }
 

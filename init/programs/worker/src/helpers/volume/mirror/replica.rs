@@ -1,4 +1,4 @@
-//! What the kernel's events say of a copy and of the other one.
+//! What the kernel's events say of a replica and of the other one.
 //!
 //! `drbdsetup events2` prints the present state, and then each change, one object a line:
 //!
@@ -8,12 +8,12 @@
 //!
 //! Lines and words that are not known have no effect.
 
-use kodo_node::io::CopyState;
+use kodo_node::io::ReplicaState;
 
 /// The latest values, in DRBD's words. Empty until they are known.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Replica {
-    /// The role of this copy.
+    /// The role of this replica.
     role: String,
     disk: String,
     connection: String,
@@ -30,7 +30,7 @@ impl Replica {
         let object = words.next();
         for (key, value) in words.filter_map(|word| word.split_once(':')) {
             let field = match key {
-                // A connection has the role of the other copy.
+                // A connection has the role of the other replica.
                 "role" if object == Some("resource") => &mut self.role,
                 "disk" => &mut self.disk,
                 "connection" => &mut self.connection,
@@ -43,7 +43,7 @@ impl Replica {
         self.sends =
             self.replication == "SyncSource" || (self.sends && self.peer_disk != "UpToDate");
         match (event, object) {
-            // The copy here stays as it is.
+            // The replica here stays as it is.
             (Some("destroy"), Some("connection" | "peer-device")) => {
                 "StandAlone".clone_into(&mut self.connection);
                 "Off".clone_into(&mut self.replication);
@@ -54,21 +54,21 @@ impl Replica {
         }
     }
 
-    /// Whether this copy may be used. `alone` is the flag on its disk. `None` while the copies find
-    /// out which one is newer: then the last state holds.
-    pub(super) fn state(&self, alone: bool) -> Option<CopyState> {
+    /// Whether this replica may be used. `alone` is the flag on its disk. `None` while the replicas
+    /// find out which one is newer: then the last state holds.
+    pub(super) fn state(&self, alone: bool) -> Option<ReplicaState> {
         let in_sync = ["Established", "VerifyS", "VerifyT"].contains(&self.replication.as_str());
         match self.disk.as_str() {
             "Attaching" | "Negotiating" => None,
             "UpToDate" | "Consistent" if self.is_comparing() => None,
-            "UpToDate" if alone => Some(CopyState::Alone),
-            "UpToDate" if in_sync && self.peer_disk == "UpToDate" => Some(CopyState::Synced),
-            "UpToDate" | "Consistent" => Some(CopyState::Unsure),
-            _ => Some(CopyState::Unusable),
+            "UpToDate" if alone => Some(ReplicaState::Alone),
+            "UpToDate" if in_sync && self.peer_disk == "UpToDate" => Some(ReplicaState::Synced),
+            "UpToDate" | "Consistent" => Some(ReplicaState::Unsure),
+            _ => Some(ReplicaState::Unusable),
         }
     }
 
-    /// Whether the copies are connected and find out which one is newer.
+    /// Whether the replicas are connected and find out which one is newer.
     fn is_comparing(&self) -> bool {
         let settled =
             ["", "Off", "Established", "SyncSource", "SyncTarget", "PausedSyncS", "PausedSyncT"];
@@ -112,12 +112,12 @@ impl Replica {
         self.connection == "StandAlone"
     }
 
-    /// Whether one copy gets the writes that it lacks.
+    /// Whether one replica gets the writes that it lacks.
     pub(super) fn resyncs(&self) -> bool {
         ["SyncSource", "SyncTarget"].contains(&self.replication.as_str())
     }
 
-    /// Whether both copies are connected and were never written to.
+    /// Whether both replicas are connected and were never written to.
     pub(super) fn both_new(&self) -> bool {
         let both = [&self.disk, &self.peer_disk].iter().all(|disk| *disk == "Inconsistent");
         both && self.replication == "Established"
@@ -129,7 +129,7 @@ mod tests {
     use super::*;
 
     /// The states after each line, for the flag on the disk that the kernel has at that time.
-    fn states(lines: &[(&str, bool)]) -> Vec<Option<CopyState>> {
+    fn states(lines: &[(&str, bool)]) -> Vec<Option<ReplicaState>> {
         let mut replica = Replica::default();
         let step = |(line, alone): &(&str, bool)| {
             replica.take(line);
@@ -149,8 +149,8 @@ mod tests {
             ("change peer-device name:r0 replication:Established peer-disk:UpToDate", true),
             ("nonsense", false),
         ];
-        let alone = Some(CopyState::Alone);
-        let synced = Some(CopyState::Synced);
+        let alone = Some(ReplicaState::Alone);
+        let synced = Some(ReplicaState::Synced);
         assert_eq!(states(&source), [alone, alone, alone, None, alone, alone, synced]);
     }
 
@@ -167,9 +167,9 @@ mod tests {
             ("change peer-device name:r0 replication:Off peer-disk:DUnknown", false),
             ("destroy device name:r0", false),
         ];
-        let unusable = Some(CopyState::Unusable);
-        let unsure = Some(CopyState::Unsure);
-        let synced = Some(CopyState::Synced);
+        let unusable = Some(ReplicaState::Unusable);
+        let unsure = Some(ReplicaState::Unsure);
+        let synced = Some(ReplicaState::Synced);
         assert_eq!(
             states(&target),
             [unsure, None, unusable, unusable, unusable, unsure, synced, unsure, unusable]
@@ -192,10 +192,10 @@ mod tests {
         replica.take("exists device name:r0 disk:UpToDate");
         replica.take("exists connection name:r0 connection:Connected");
         replica.take("exists peer-device name:r0 replication:Established peer-disk:UpToDate");
-        assert_eq!(replica.state(false), Some(CopyState::Synced));
+        assert_eq!(replica.state(false), Some(ReplicaState::Synced));
         replica.take("destroy peer-device name:r0");
         replica.take("destroy connection name:r0");
-        assert_eq!(replica.state(false), Some(CopyState::Unsure));
+        assert_eq!(replica.state(false), Some(ReplicaState::Unsure));
         assert!(replica.has_given_up());
     }
 

@@ -1,7 +1,7 @@
 //! Replies to the storage helper: whether a partition may be destroyed, and whether a repair may
 //! begin.
 
-use kodo_node::io::CopyState;
+use kodo_node::io::ReplicaState;
 use kodo_processes::storage::{Loss, Question};
 use kodo_settings::disks::{Refusal, Step};
 
@@ -51,7 +51,8 @@ impl Mirror {
     /// Two replicas in sync could each be given up at the same moment, on the strength of the
     /// other. A primary is never given up.
     fn require_primary_peer(&self) -> Result<(), Refusal> {
-        if self.state().copy == CopyState::Synced && !status::read(self.volume.id.0).peer_is_primary
+        if self.state().usability == ReplicaState::Synced
+            && !status::read(self.volume.id.0).peer_is_primary
         {
             return Err(Refusal::new(
                 format!("volume {} is not in use on the other node", self.volume.name),
@@ -65,7 +66,7 @@ impl Mirror {
     fn check_repair(&self) -> Result<Step, Refusal> {
         self.volume.repair.require_idle()?;
         let link = status::read(self.volume.id.0);
-        let copy = self.state().copy;
+        let usability = self.state().usability;
         let later = |why| {
             Refusal::new(
                 why,
@@ -75,17 +76,17 @@ impl Mirror {
                 ),
             )
         };
-        match copy {
+        match usability {
             _ if link.resync.is_some() => Err(later("a resync is in progress")),
             _ if link.comparison.is_some() => Err(Refusal::new(
                 "a comparison is in progress",
                 format!("repeat this when `kodo volume {}` shows its result", self.volume.name),
             )),
             // There is nothing to compare it with.
-            CopyState::Alone if !link.connected => {
+            ReplicaState::Alone if !link.connected => {
                 self.require_equal().map(|()| Step::AwaitingGroup)
             }
-            CopyState::Synced => self.require_equal().map(|()| Step::Comparing(0)),
+            ReplicaState::Synced => self.require_equal().map(|()| Step::Comparing(0)),
             _ => Err(later("the replica on this node is not known to be current")),
         }
     }
@@ -130,14 +131,14 @@ impl State {
     /// Whether all acknowledged writes on a partition are known to exist elsewhere.
     fn can_spare(&self, loss: &Loss, is_attached: bool, is_served_elsewhere: bool) -> bool {
         if !is_attached {
-            let has_current = matches!(self.copy, CopyState::Synced | CopyState::Alone);
+            let has_current = matches!(self.usability, ReplicaState::Synced | ReplicaState::Alone);
             return !loss.has_data || has_current || is_served_elsewhere;
         }
-        match (self.copy, self.metadata) {
-            (CopyState::Synced, _) => !self.facts.contested,
+        match (self.usability, self.metadata) {
+            (ReplicaState::Synced, _) => !self.facts.contested,
             // The other node may have died a moment ago.
-            (CopyState::Unsure | CopyState::Alone, _) | (_, None) => false,
-            (CopyState::Unusable, Some(found)) => {
+            (ReplicaState::Unsure | ReplicaState::Alone, _) | (_, None) => false,
+            (ReplicaState::Unusable, Some(found)) => {
                 found.new || !found.consistent || (is_served_elsewhere && !found.alone)
             }
         }

@@ -7,7 +7,7 @@ use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
 use kodo_node::fact::Class;
-use kodo_node::io::CopyState;
+use kodo_node::io::ReplicaState;
 use kodo_sys::clock;
 
 use super::{Mirror, State, status};
@@ -85,7 +85,7 @@ impl Mirror {
             state.is_stalled = readings >= READINGS || read_waits;
             // The thread that follows the kernel's events may wait for this disk too.
             if state.is_stalled && !state.reattaches && status::read(self.volume.id.0).is_diskless {
-                state.copy = CopyState::Unusable;
+                state.usability = ReplicaState::Unusable;
             }
             if state.is_stalled || was_stalled {
                 self.publish(&mut state);

@@ -12,7 +12,8 @@ use std::time::Duration;
 use kodo_node::io::Resync;
 
 const FILE: &str = "/proc/drbd";
-/// Connection states in which the copies hear each other and know which one is newer, or find out.
+/// Connection states in which the replicas hear each other and know which one is newer, or find
+/// out.
 const CONNECTED: [&str; 10] = [
     "Connected",
     "WFBitMapS",
@@ -36,7 +37,7 @@ pub(super) struct Status {
     pub(super) are_up_to_date: bool,
     pub(super) resync: Option<Resync>,
     pub(super) comparison: Option<Resync>,
-    /// Bytes that are known to differ from the other copy.
+    /// Bytes that are known to differ from the other replica.
     pub(super) differing: u64,
 }
 

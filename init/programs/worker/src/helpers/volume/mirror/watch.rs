@@ -1,4 +1,4 @@
-//! Follows the kernel's events about a copy: reports its state, and keeps it connected.
+//! Follows the kernel's events about a replica: reports its state, and keeps it connected.
 
 use std::io::Read as _;
 use std::path::Path;
@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use kodo_api::{Bytes, Resync};
 use kodo_node::fact::Class;
-use kodo_node::io::{CopyState, Problem, VolumeFacts};
+use kodo_node::io::{Problem, ReplicaState, VolumeFacts};
 use kodo_sys::clock;
 use kodo_sys::kmsg::Records;
 use kodo_sys::poll::{Interest, Poller, Ready};
@@ -14,6 +14,7 @@ use kodo_sys::poll::{Interest, Poller, Ready};
 use super::replica::Replica;
 use super::{Mirror, State, refusal, status};
 use crate::helpers::volume::disk::metadata;
+use crate::helpers::volume::mirror::question::Verdict;
 use crate::helpers::volume::partition;
 use crate::helpers::volume::tools::{SETUP, follow};
 
@@ -86,8 +87,8 @@ impl Mirror {
         }
     }
 
-    /// Works out the state of the copy here from the kernel's events and the disk. Returns when to
-    /// look again, if nothing happens.
+    /// Works out the state of the replica here from the kernel's events and the disk. Returns when
+    /// to look again, if nothing happens.
     fn judge(&self, partition: &Path) -> Option<Duration> {
         let diskless = self.state().replica.is_diskless();
         // Without a lock: the disk may hang.
@@ -96,7 +97,7 @@ impl Mirror {
         let alone = found.is_some_and(|found| found.alone);
         state.metadata = found.or(state.metadata);
         let was_alone = state.metadata.is_some_and(|last| last.alone);
-        if state.replica.resyncs() || state.replica.state(alone) == Some(CopyState::Synced) {
+        if state.replica.resyncs() || state.replica.state(alone) == Some(ReplicaState::Synced) {
             state.facts.diverged = false;
             state.discards = None;
             state
@@ -109,9 +110,9 @@ impl Mirror {
             diskless && is_first && state.replica.is_source() && !self.has_timed_out(&state);
         state.reattaches = diskless && (rescues || state.reattaches);
         if state.is_barred() {
-            state.copy = CopyState::Unusable;
-        } else if let Some(copy) = state.replica.state(alone).filter(|_| !state.reattaches) {
-            state.copy = copy;
+            state.usability = ReplicaState::Unusable;
+        } else if let Some(usability) = state.replica.state(alone).filter(|_| !state.reattaches) {
+            state.usability = usability;
         }
         self.publish(&mut state);
         self.report(&mut state);
@@ -153,8 +154,8 @@ impl Mirror {
             self.stop_resync(partition);
         } else if leaves && !only {
             self.volume.alert(if was_alone {"the disk with the ONLY current replica has failed: keep it, and see Repairs in docs/configure/volumes.md"} else {"the disk on this node has failed, and is attached again when it answers. If it does not, `kodo disk use` another one"});
-            // Only without the connection does the other disk note that this copy is outdated. If
-            // this fails, the next event repeats it.
+            // Only without the connection does the other disk note that this replica is outdated.
+            // If this fails, the next event repeats it.
             let _ = self.drbd.disconnect(&self.setup);
         }
         (!diskless).then_some(if settled { AGAIN } else { SETTLES })
@@ -176,7 +177,7 @@ impl Mirror {
             self.volume.alert(&format!("its disk cannot be attached again: {why}"));
             let mut state = self.state();
             state.reattaches = false;
-            state.copy = CopyState::Unusable;
+            state.usability = ReplicaState::Unusable;
             self.publish(&mut state);
         }
     }
@@ -192,12 +193,12 @@ impl Mirror {
         }
     }
 
-    /// Reports the figures of the copy, and logs resyncs and comparisons.
+    /// Reports the figures of the replica, and logs resyncs and comparisons.
     fn report(&self, state: &mut State) {
         let status::Status { connected, resync, comparison, differing, .. } =
             status::read(self.volume.id.0);
         let old = state.facts;
-        let in_sync = state.copy == CopyState::Synced;
+        let in_sync = state.usability == ReplicaState::Synced;
         let apart_since = old.apart_since.or(Some(clock::boottime())).filter(|_| !in_sync);
         let size = partition::size(&self.drbd.device());
         // Blocks also differ for a moment when the volume grows or the connection fails.
@@ -215,7 +216,7 @@ impl Mirror {
         let news =
             resync.filter(|new| old.resync.is_none_or(|old| old.done / STEP < new.done / STEP));
         if let Some(progress) = news.map(Resync::from) {
-            let way = if state.copy == CopyState::Unusable { "from" } else { "to" };
+            let way = if state.usability == ReplicaState::Unusable { "from" } else { "to" };
             let text =
                 format!("resync {way} the other node: {} to copy, {progress}", Bytes(differing));
             self.volume.log(Class::INFO, &text);
@@ -231,14 +232,15 @@ impl Mirror {
         }
     }
 
-    /// Ends questions from before the copies were connected again. The kernel ignores the answers.
+    /// Ends questions from before the replicas were connected again. The kernel ignores the
+    /// answers.
     fn drop_old_questions(&self) {
         let mut state = self.state();
         let old = core::mem::take(&mut state.questions);
-        // All of them came before this look. So if the copies are connected now, none is a question
-        // about the present connection.
+        // All of them came before this look. So if the replicas are connected now, none is a
+        // question about the present connection.
         if status::read(self.volume.id.0).connected {
-            old.into_iter().for_each(|question| question.answer(false));
+            old.into_iter().for_each(|question| question.answer(Verdict::Stay));
             self.publish(&mut state);
         } else {
             state.questions = old;

@@ -1,8 +1,8 @@
 //! Change of the cluster file while the cluster runs.
 //!
-//! Owns the staged file, the order to use it, and the moment of activation. The groups that the new
-//! file changes ([`crate::reload`]) stop first, and stay down. A member that has stopped them is
-//! *ready*, and reports that. When all members are ready, the coordinator proposes a view of the
+//! Owns the staged file, the command to use it, and the moment of activation. The groups that the
+//! new file changes ([`crate::staging`]) stop first, and stay down. A member that has stopped them
+//! is *ready*, and reports that. When all members are ready, the coordinator proposes a view of the
 //! same members under the new file ([`View::file`]). A node activates the file when it installs
 //! that view. From then on groups, resources, rules and keys are the new file's. The state of each
 //! group is carried over by its tag. Tenures, outstanding grants, leases, incarnations and views
@@ -20,18 +20,18 @@ use super::place::Plan;
 use crate::codec::Assigned;
 use crate::config::Config;
 use crate::group::{Group, Member};
-use crate::limits;
 use crate::operator::{Key, Stamp, mark};
 use crate::peer::{Incarnation, Reported};
-use crate::reload::{self, GroupSet, Unfit};
 use crate::schedule::Timer;
+use crate::staging::{GroupSet, Unfit};
 use crate::surface::{Event, MemberState, Phase, Reason, Refusal, View};
 use crate::types::{GroupId, NodeId, NodeSet, Now};
 use crate::unhashed::Unhashed;
+use crate::{limits, staging};
 
 /// The change from one cluster file to the next.
 #[derive(Clone, Debug, Default, Hash)]
-pub(super) struct Update {
+pub(super) struct FileChange {
     /// The staged file, and the hash of the file that was active before the present one.
     staged: Option<Staged>,
     left_file: Unhashed<Option<u64>>,
@@ -40,7 +40,7 @@ pub(super) struct Update {
     /// whose difference was logged.
     pub(super) other_file: NodeSet,
     files_differ_since: [Option<Now>; limits::NODES],
-    told_files: Unhashed<NodeSet>,
+    logged_files: Unhashed<NodeSet>,
 }
 
 /// A staged cluster file.
@@ -51,7 +51,7 @@ struct Staged {
     parts: GroupSet,
 }
 
-/// The newest order for a file, and since when it is known here.
+/// The newest command for a file, and since when it is known here.
 #[derive(Clone, Copy, Debug, Hash)]
 struct Wanted {
     stamp: Stamp,
@@ -100,9 +100,9 @@ impl Engine {
         if self.views.agreed() != 0 {
             return Err(Unfit::Busy);
         }
-        let parts = reload::compare_alone(&self.config, next)?;
+        let parts = staging::compare_alone(&self.config, next)?;
         if next.file_hash != self.config.file_hash {
-            self.update.staged = Some(Staged { config: next.clone(), parts });
+            self.file_change.staged = Some(Staged { config: next.clone(), parts });
             self.adopt(now, &[]);
         }
         Ok(())
@@ -110,7 +110,7 @@ impl Engine {
 
     fn examine(&mut self, next: &Config) -> Result<(), Unfit> {
         let voted = self.views.ballot().map(|ballot| ballot.file);
-        if self.update.staged.as_ref().is_some_and(|staged| voted == Some(staged.mark()))
+        if self.file_change.staged.as_ref().is_some_and(|staged| voted == Some(staged.mark()))
             && !self.runs(voted)
         {
             return Err(Unfit::Busy);
@@ -119,19 +119,19 @@ impl Engine {
             if next.keys != self.config.keys {
                 return Err(Unfit::Keys);
             }
-            self.update.staged = None;
+            self.file_change.staged = None;
             return Ok(());
         }
-        let parts = reload::compare(&self.config, next)?;
+        let parts = staging::compare(&self.config, next)?;
         let hash = next.file_hash;
-        self.update.staged = Some(Staged { config: next.clone(), parts });
+        self.file_change.staged = Some(Staged { config: next.clone(), parts });
         self.outbox.log(Event::Staged { hash });
         Ok(())
     }
 
     /// The hash of the file staged here.
     pub fn staged(&self) -> Option<u64> {
-        Some(self.update.staged.as_ref()?.config.file_hash)
+        Some(self.file_change.staged.as_ref()?.config.file_hash)
     }
 
     /// Members that the change of the file waits for, as far as heard. Empty if no change is under
@@ -154,7 +154,7 @@ impl Engine {
 
     /// The staged file's mark, for the heartbeats. 0 without one.
     pub(super) fn next_file(&self) -> u32 {
-        self.update.staged.as_ref().map_or(0, Staged::mark)
+        self.file_change.staged.as_ref().map_or(0, Staged::mark)
     }
 
     /// The file that operators ordered, if any.
@@ -163,7 +163,7 @@ impl Engine {
         (file != 0).then_some(file)
     }
 
-    /// Checks an operator's order to use a file, and spreads it.
+    /// Checks an operator's command to use a file, and spreads it.
     pub(super) fn want_file(&mut self, hash: u64) -> Result<(), Refusal> {
         let me = self.config.me;
         let Some(view) = self.view().filter(|_| self.role() == MemberState::Member) else {
@@ -186,7 +186,7 @@ impl Engine {
         if !incarnations.all(known) {
             return Err(Refusal::Frozen);
         }
-        let parts = self.update.staged.as_ref().map(|staged| staged.parts);
+        let parts = self.file_change.staged.as_ref().map(|staged| staged.parts);
         let parts = |id: &GroupId| parts.is_some_and(|parts| parts.contains(*id));
         let groups = self.config.group_ids();
         for id in groups.filter(parts) {
@@ -238,7 +238,7 @@ impl Engine {
     /// now. Either the view already runs the file, or an operator has requested it and every member
     /// has it. If a member lacked the file, the stops would be in vain.
     pub(super) fn is_called_for(&self) -> bool {
-        let (Some(staged), Some(view)) = (&self.update.staged, self.view()) else {
+        let (Some(staged), Some(view)) = (&self.file_change.staged, self.view()) else {
             return false;
         };
         let file = staged.mark();
@@ -251,7 +251,8 @@ impl Engine {
 
     /// Whether a group must be down for the staged file now.
     pub(super) fn is_parting(&self, id: GroupId) -> bool {
-        let parts = self.update.staged.as_ref().is_some_and(|staged| staged.parts.contains(id));
+        let parts =
+            self.file_change.staged.as_ref().is_some_and(|staged| staged.parts.contains(id));
         parts && self.is_called_for()
     }
 
@@ -264,7 +265,7 @@ impl Engine {
                 idle || !staged.parts.contains(id)
             })
         };
-        self.is_called_for() && self.update.staged.as_ref().is_some_and(down)
+        self.is_called_for() && self.file_change.staged.as_ref().is_some_and(down)
     }
 
     /// The file that a view of these members would activate: it is ordered, and all of them run it
@@ -295,8 +296,8 @@ impl Engine {
         switch && !ready && self.file() != ballot.file
     }
 
-    /// Follows the order for a file: activates a file that the view already runs, and withdraws an
-    /// order that takes too long.
+    /// Follows the command for a file: activates a file that the view already runs, and withdraws
+    /// an command that takes too long.
     pub(super) fn switch(&mut self, now: Now) {
         self.watch_files(now);
         if self.is_called_for() {
@@ -306,13 +307,14 @@ impl Engine {
             let lines = self.plan.lines.clone();
             self.adopt(now, &lines);
         }
-        self.note_wish(now);
-        let Some(Wanted { file, since, .. }) = self.update.wanted.filter(|wanted| wanted.file != 0)
+        self.record_request(now);
+        let Some(Wanted { file, since, .. }) =
+            self.file_change.wanted.filter(|wanted| wanted.file != 0)
         else {
             return;
         };
         let unready = self.unready(file);
-        if let Some(wanted) = &mut self.update.wanted {
+        if let Some(wanted) = &mut self.file_change.wanted {
             wanted.unready = unready;
         }
         let leads = self.views.view().is_some_and(|view| view.coordinator == self.config.me);
@@ -324,14 +326,14 @@ impl Engine {
         let voting = self.views.ballot().is_some_and(|ballot| ballot.file == file);
         if now >= until && !voting {
             self.order(Key::File, 0);
-            self.note_wish(now);
+            self.record_request(now);
         }
     }
 
-    /// How long an order may take: the stops that it needs, and the votes.
+    /// How long a command may take: the stops that it needs, and the votes.
     fn switch_bound(&self) -> Now {
         let parts = |id: GroupId| {
-            self.update.staged.as_ref().is_none_or(|staged| staged.parts.contains(id))
+            self.file_change.staged.as_ref().is_none_or(|staged| staged.parts.contains(id))
         };
         let groups = self.config.groups.iter().zip((0..).map(GroupId));
         let members = groups.filter(|(_, id)| parts(*id)).flat_map(|(group, _)| &group.members);
@@ -339,21 +341,21 @@ impl Engine {
         limits::SWITCH * self.config.timing.deadtime + stops.sum::<Now>()
     }
 
-    /// Records a new order, and logs the end of the former one.
-    fn note_wish(&mut self, now: Now) {
+    /// Records a new command, and logs the end of the former one.
+    fn record_request(&mut self, now: Now) {
         let Some((file, stamp)) = self.registers.file() else {
             return;
         };
-        if self.update.wanted.is_some_and(|wanted| wanted.stamp == stamp) {
+        if self.file_change.wanted.is_some_and(|wanted| wanted.stamp == stamp) {
             return;
         }
-        if let Some(before) = self.update.wanted.filter(|before| before.file != file)
+        if let Some(before) = self.file_change.wanted.filter(|before| before.file != file)
             && before.file == self.next_file()
         {
             let unready = before.unready;
             self.outbox.log(Event::Withdrawn { unready });
         }
-        self.update.wanted = Some(Wanted { stamp, file, since: now, unready: NodeSet::EMPTY });
+        self.file_change.wanted = Some(Wanted { stamp, file, since: now, unready: NodeSet::EMPTY });
         self.changed();
     }
 
@@ -365,10 +367,10 @@ impl Engine {
 
     /// Activates the staged file. `lines` is the plan so far.
     pub(super) fn adopt(&mut self, now: Now, lines: &[Option<Assigned>]) {
-        let Some(Staged { config, parts }) = self.update.staged.take() else {
+        let Some(Staged { config, parts }) = self.file_change.staged.take() else {
             return;
         };
-        let from = reload::matched(&self.config, &config);
+        let from = staging::matched(&self.config, &config);
         self.gates.adopt(&self.config, &config);
         let old = core::mem::replace(&mut self.config, config);
         self.size = super::resize::Size::new(&self.config);
@@ -389,7 +391,7 @@ impl Engine {
                 self.note_file(now, node, hash);
             }
         }
-        *self.update.left_file = Some(old.file_hash);
+        *self.file_change.left_file = Some(old.file_hash);
         let hash = self.config.file_hash;
         let before = old.file_hash;
         self.outbox.push(Queued::Adopted(hash));
@@ -400,7 +402,7 @@ impl Engine {
     }
 
     /// Stops the addresses that were removed from groups which go on running. No other group has
-    /// them ([`crate::reload`]), so nothing waits for that.
+    /// them ([`crate::staging`]), so nothing waits for that.
     fn stop_dropped(&mut self, now: Now) {
         for resource in self.config.resource_ids() {
             if self.group_of(resource).is_none() {
@@ -411,7 +413,7 @@ impl Engine {
 
     /// Carries the state of each group over to the group with the same tag. A group that was
     /// redefined has no failures yet, but its tenures still count.
-    fn carry_groups(&mut self, file: &Config, from: &reload::From, parts: GroupSet) {
+    fn carry_groups(&mut self, file: &Config, from: &staging::From, parts: GroupSet) {
         let old = core::mem::replace(&mut self.groups, from.iter().map(|_| Group::new()).collect());
         for ((group, from), is) in self.groups.iter_mut().zip(from).zip(&self.config.groups) {
             let Some(from) = from else { continue };
@@ -433,7 +435,7 @@ impl Engine {
 
     /// Starts the coordinator's new plan from where groups were, as far as they may still run
     /// there. It is newer than any plan of this view. The other members wait for it.
-    fn carry_plan(&mut self, from: &reload::From, lines: &[Option<Assigned>]) {
+    fn carry_plan(&mut self, from: &staging::From, lines: &[Option<Assigned>]) {
         let leads = self.views.view().is_some_and(|view| view.coordinator == self.config.me);
         let before = core::mem::replace(&mut self.plan, Plan::empty(self.config.groups.len()));
         if !leads {
@@ -450,14 +452,14 @@ impl Engine {
     /// Records which file a peer runs.
     pub(super) fn note_file(&mut self, now: Now, peer: NodeId, hash: u64) {
         let yes = hash != self.config.file_hash;
-        if yes == self.update.other_file.contains(peer) {
+        if yes == self.file_change.other_file.contains(peer) {
             return;
         }
-        self.update.files_differ_since[peer.index()] = yes.then_some(now);
-        self.update.other_file = if yes {
-            self.update.other_file.with(peer)
+        self.file_change.files_differ_since[peer.index()] = yes.then_some(now);
+        self.file_change.other_file = if yes {
+            self.file_change.other_file.with(peer)
         } else {
-            self.update.other_file.without(peer)
+            self.file_change.other_file.without(peer)
         };
         self.changed();
     }
@@ -468,10 +470,10 @@ impl Engine {
     fn watch_files(&mut self, now: Now) {
         let settle = limits::SWITCH * self.config.timing.deadtime;
         for peer in self.others() {
-            let told = self.update.told_files.contains(peer);
-            let Some(since) = self.update.files_differ_since[peer.index()] else {
+            let told = self.file_change.logged_files.contains(peer);
+            let Some(since) = self.file_change.files_differ_since[peer.index()] else {
                 if told {
-                    *self.update.told_files = self.update.told_files.without(peer);
+                    *self.file_change.logged_files = self.file_change.logged_files.without(peer);
                     let hash = self.config.file_hash;
                     self.outbox.log(Event::OtherFile { peer, yes: false, hash });
                 }
@@ -481,7 +483,7 @@ impl Engine {
                 continue;
             };
             let hash = incarnation.reported.file;
-            let switching = [self.staged(), *self.update.left_file].contains(&Some(hash));
+            let switching = [self.staged(), *self.file_change.left_file].contains(&Some(hash));
             let roles = [self.role(), incarnation.reported.standing.role()];
             let wait = match (roles.contains(&MemberState::Observer), switching) {
                 (true, _) => limits::LOAD_FILE.max(settle),
@@ -492,7 +494,7 @@ impl Engine {
                 self.schedule.set(Timer::Agree, since + wait);
                 continue;
             }
-            *self.update.told_files = self.update.told_files.with(peer);
+            *self.file_change.logged_files = self.file_change.logged_files.with(peer);
             self.outbox.log(Event::OtherFile { peer, yes: true, hash });
         }
     }

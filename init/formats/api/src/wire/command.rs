@@ -1,14 +1,15 @@
-//! The orders that operators can give to a node.
+//! The commands that operators can give to a node.
 
 use serde::{Deserialize, Serialize};
 
-/// An order, answered with [`Done`](crate::Done). The path is `/v1/` and the order's name, and the
-/// body holds its fields.
+/// A command, answered with [`Done`](crate::Done). The path is `/v1/` and the command's name, and
+/// the body holds its fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 #[serde(rename_all = "kebab-case", deny_unknown_fields)]
 #[allow(missing_docs, reason = "fields are named after what they hold")]
-pub enum Order {
+#[cfg_attr(feature = "schema", schemars(rename = "Order"))]
+pub enum OperatorCommand {
     /// On: the node gives up all its groups and takes none. Off: it may run groups again.
     Standby { node: String, on: bool },
     /// Run the group on the node, and prefer that node from now on, unless `once` is set.
@@ -56,8 +57,8 @@ pub enum Order {
     Adopt { hash: String },
 }
 
-impl Order {
-    /// Names of all orders that have a body.
+impl OperatorCommand {
+    /// Names of all commands that have a body.
     pub const NAMES: [&str; 13] = [
         "standby",
         "move",
@@ -102,22 +103,23 @@ pub enum HaltKind {
     Reboot,
 }
 
-/// The answer to an accepted order.
+/// The answer to an accepted command.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 #[cfg_attr(feature = "schema", derive(schemars::JsonSchema))]
 pub struct Done {
-    /// Number of nodes that the order reaches, the answering one included.
+    /// Number of nodes that the command reaches, the answering one included.
     pub nodes: u8,
     /// Number of nodes in the cluster file.
     pub of: u8,
-    /// The event that would make the cluster forget the order; empty if there is nothing to forget.
+    /// The event that would make the cluster forget the command; empty if there is nothing to
+    /// forget.
     pub forgotten_by: String,
-    /// Why the order is not carried out yet, and what happens instead; empty if nothing prevents
+    /// Why the command is not carried out yet, and what happens instead; empty if nothing prevents
     /// it.
     #[serde(default)]
     pub warning: String,
-    /// Nodes whose disks will keep the order through a power loss of all nodes. A disk has it once
-    /// the node's `disk` in the status is `kept`.
+    /// Nodes whose disks will keep the command through a power loss of all nodes. A disk has it
+    /// once the node's `disk` in the status is `kept`.
     #[serde(default)]
     pub kept_on: Vec<String>,
 }

@@ -7,7 +7,7 @@ use kodo_engine::codec::Codec;
 use kodo_engine::config::{
     Config, Exclusivity, Fault, Group, OnStopFailure, Order, Resource, SplitBrain, ranked,
 };
-use kodo_engine::reload::{Fixed, Unfit};
+use kodo_engine::staging::{Fixed, Unfit};
 use kodo_engine::surface::{Command, Refusal, Reject, RunState};
 use kodo_engine::{GroupId, Key, NodeId, ResourceId};
 

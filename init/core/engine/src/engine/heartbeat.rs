@@ -4,8 +4,8 @@
 //! that are due; a slow line may have a longer interval. Only the timer input causes it.
 //!
 //! A change that others wait for sends an extra heartbeat at once, on any input: a burst of up to
-//! [`limits::EXTRA_BEATS`], then as many per keepalive. A narrow or slow path carries at most one
-//! per half of its interval. While heartbeats get lost, one more goes out halfway between two
+//! [`limits::EXTRA_HEARTBEATS`], then as many per keepalive. A narrow or slow path carries at most
+//! one per half of its interval. While heartbeats get lost, one more goes out halfway between two
 //! ticks, because a lease spans few heartbeats.
 //!
 //! In a pair, a node that holds nothing lets its answer to a holder stand for its next heartbeat.
@@ -15,7 +15,7 @@ use core::ops::Range;
 
 use super::Engine;
 use super::outbox::Queued;
-use crate::codec::{Acceptance, Core, GroupLine, Hears, Standing};
+use crate::codec::{Acceptance, Core, Echo, GroupLine, Standing};
 use crate::config::{SplitBrain, Tie};
 use crate::schedule::Timer;
 use crate::sends::Sends;
@@ -25,7 +25,7 @@ use crate::{limits, operator, timing};
 
 /// When heartbeats were sent and are due.
 #[derive(Clone, Debug, Hash)]
-pub(super) struct Beats {
+pub(super) struct Heartbeats {
     pub(super) sends: Sends,
     /// The next keepalive tick.
     tick: Now,
@@ -53,9 +53,9 @@ pub(super) struct Beats {
     at: Now,
 }
 
-impl Beats {
-    pub(super) fn new(now: Now) -> Beats {
-        Beats {
+impl Heartbeats {
+    pub(super) fn new(now: Now) -> Heartbeats {
+        Heartbeats {
             sends: Sends::new(),
             tick: now,
             due: [now; limits::PATHS],
@@ -96,32 +96,39 @@ impl Beats {
     }
 }
 
+/// Why a heartbeat is sent.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Occasion {
+    Answer,
+    Regular,
+}
+
 impl Engine {
     /// Runs the keepalive tick if it is due.
     pub(super) fn tick(&mut self, now: Now) -> bool {
         let keepalive = self.config.timing.keepalive;
-        if now < self.beats.tick {
+        if now < self.heartbeats.tick {
             return false;
         }
-        self.beats.nudged = false;
-        self.beats.tick += keepalive;
-        if self.beats.tick <= now {
-            self.beats.tick = now + keepalive;
+        self.heartbeats.nudged = false;
+        self.heartbeats.tick += keepalive;
+        if self.heartbeats.tick <= now {
+            self.heartbeats.tick = now + keepalive;
         }
         let mut paths = 0u8;
         let me = self.config.me;
         for (n, path) in self.config.paths.iter().enumerate() {
-            if now >= self.beats.due[n] && path.ends.contains(me) {
+            if now >= self.heartbeats.due[n] && path.ends.contains(me) {
                 paths |= 1 << n;
                 // Due at the tick that is nearest to a whole interval.
-                self.beats.due[n] = now + path.keepalive - keepalive / 2;
+                self.heartbeats.due[n] = now + path.keepalive - keepalive / 2;
             }
         }
         let replaced =
-            self.beats.replaced.filter(|(_, until)| now < *until && self.may_replace(now));
-        self.beats.postponed = paths & replaced.map_or(0, |(paths, _)| paths);
-        self.send_on(now, paths & !self.beats.postponed, false);
-        self.beats.question = self.witness.is_some().then(|| self.question_due(now));
+            self.heartbeats.replaced.filter(|(_, until)| now < *until && self.may_replace(now));
+        self.heartbeats.postponed = paths & replaced.map_or(0, |(paths, _)| paths);
+        self.send_on(now, paths & !self.heartbeats.postponed, Occasion::Regular);
+        self.heartbeats.question = self.witness.is_some().then(|| self.question_due(now));
         true
     }
 
@@ -130,7 +137,7 @@ impl Engine {
     /// answer, so it is still sent after recent losses, and where only members can renew the active
     /// node's lease.
     fn may_replace(&self, now: Now) -> bool {
-        let is_lossy = self.beats.lossy.as_ref().is_some_and(|lossy| now < lossy.end);
+        let is_lossy = self.heartbeats.lossy.as_ref().is_some_and(|lossy| now < lossy.end);
         let by_members_alone = matches!(
             self.rule(),
             SplitBrain::Votes(Tie::Nobody | Tie::First | Tie::Arbiter { exclusive: true })
@@ -150,43 +157,43 @@ impl Engine {
     /// witness. Sets a timer for the rest.
     pub(super) fn urgent(&mut self, now: Now) {
         self.schedule.clear(Timer::Extra);
-        match self.beats.question.into_iter().chain(self.extra_question()).min() {
+        match self.heartbeats.question.into_iter().chain(self.extra_question()).min() {
             Some(at) if now < at => self.schedule.set(Timer::Extra, at),
             Some(_) => {
-                self.beats.question = None;
+                self.heartbeats.question = None;
                 self.ask_witness(now);
             }
             None => {}
         }
-        match self.beats.replaced {
-            _ if self.beats.postponed == 0 => {}
+        match self.heartbeats.replaced {
+            _ if self.heartbeats.postponed == 0 => {}
             Some((_, until)) if now < until => self.schedule.set(Timer::Extra, until),
-            _ => self.beats.urge(),
+            _ => self.heartbeats.urge(),
         }
         let keepalive = self.config.timing.keepalive;
-        if !self.beats.nudged && self.loses_beats(now) {
-            let halfway = self.beats.tick.saturating_sub(keepalive / 2);
-            self.beats.nudged = now >= halfway;
-            if self.beats.nudged {
-                self.beats.urge();
+        if !self.heartbeats.nudged && self.loses_heartbeats(now) {
+            let halfway = self.heartbeats.tick.saturating_sub(keepalive / 2);
+            self.heartbeats.nudged = now >= halfway;
+            if self.heartbeats.nudged {
+                self.heartbeats.urge();
             } else {
                 self.schedule.set(Timer::Extra, halfway);
             }
         }
-        let interval = keepalive / limits::EXTRA_BEATS;
-        let burst = interval * (limits::EXTRA_BEATS - 1);
+        let interval = keepalive / limits::EXTRA_HEARTBEATS;
+        let burst = interval * (limits::EXTRA_HEARTBEATS - 1);
         let own = self.own_paths().fold(0, |all, path| all | 1 << path.0);
-        self.beats.urgent &= own & !self.outbox.paths();
+        self.heartbeats.urgent &= own & !self.outbox.paths();
         let mut paths = 0;
         let mut wide = false;
         for (n, path) in self.config.paths.iter().enumerate() {
-            if self.beats.urgent & (1 << n) == 0 {
+            if self.heartbeats.urgent & (1 << n) == 0 {
                 continue;
             }
             let narrow = self.is_narrow(PathId::from_index(n));
-            let at = match (narrow, self.beats.last[n]) {
+            let at = match (narrow, self.heartbeats.last[n]) {
                 (true, last) => last.map_or(Now::ZERO, |last| last + path.keepalive / 2),
-                (false, _) => self.beats.paid.saturating_sub(burst),
+                (false, _) => self.heartbeats.paid.saturating_sub(burst),
             };
             if now >= at {
                 paths |= 1 << n;
@@ -196,9 +203,13 @@ impl Engine {
             }
         }
         if wide {
-            self.beats.paid = self.beats.paid.max(now) + interval;
+            self.heartbeats.paid = self.heartbeats.paid.max(now) + interval;
         }
-        self.send_on(now, paths, self.beats.answers);
+        self.send_on(
+            now,
+            paths,
+            if self.heartbeats.answers { Occasion::Answer } else { Occasion::Regular },
+        );
     }
 
     /// A path without room for a whole frame, or for one at every tick: a serial line.
@@ -209,7 +220,7 @@ impl Engine {
 
     /// Whether heartbeats were lost lately: a member was silent for longer than a heartbeat takes,
     /// or did not answer at once as it should.
-    fn loses_beats(&mut self, now: Now) -> bool {
+    fn loses_heartbeats(&mut self, now: Now) -> bool {
         let answered = self.is_answered();
         let due = |node: NodeId| {
             let incarnation = self.alive(node)?;
@@ -221,26 +232,26 @@ impl Engine {
         };
         if let Some(due) = self.fellows().iter().filter_map(due).min() {
             if now > due {
-                self.lost_beats(now);
+                self.lost_heartbeats(now);
             } else if answered {
                 self.schedule.set(Timer::Extra, due);
             }
         }
-        self.beats.lossy.as_ref().is_some_and(|lossy| now < lossy.end)
+        self.heartbeats.lossy.as_ref().is_some_and(|lossy| now < lossy.end)
     }
 
     /// A heartbeat from or to this node did not arrive. That counts for the damping window, or
     /// for [`limits::LASTING_LOSS`] where it keeps happening. A lease that needs answers is chosen
     /// for quick takeovers, which extra heartbeats delay, so there it never counts longer.
-    pub(super) fn lost_beats(&mut self, now: Now) {
+    pub(super) fn lost_heartbeats(&mut self, now: Now) {
         let earlier =
-            self.beats.lossy.take().filter(|period| now < period.end + limits::LASTING_LOSS);
+            self.heartbeats.lossy.take().filter(|period| now < period.end + limits::LASTING_LOSS);
         let since = earlier.map_or(now, |period| period.start);
         let mut counts = limits::DAMPING * self.config.timing.deadtime;
         if now >= since + limits::LASTING_LOSS && !self.wants_answers() {
             counts = counts.max(limits::LASTING_LOSS);
         }
-        self.beats.lossy = Some(since..now + counts);
+        self.heartbeats.lossy = Some(since..now + counts);
     }
 
     /// Whether a lease is too short to wait for the members' own next heartbeats.
@@ -249,30 +260,30 @@ impl Engine {
     }
 
     /// Queues one heartbeat on some paths.
-    fn send_on(&mut self, now: Now, paths: u8, answer: bool) {
-        self.beats.urgent &= !paths;
-        self.beats.postponed &= !paths;
+    fn send_on(&mut self, now: Now, paths: u8, kind: Occasion) {
+        self.heartbeats.urgent &= !paths;
+        self.heartbeats.postponed &= !paths;
         if paths == 0 || (self.role() == MemberState::Observer && self.is_kept_out(self.config.me))
         {
             return;
         }
         if self.wants_answers() {
-            self.beats.sends.skip_to_parity(answer);
+            self.heartbeats.sends.skip_to_parity(kind == Occasion::Answer);
         }
-        if answer {
+        if kind == Occasion::Answer {
             let wide = self
                 .own_paths()
                 .filter(|path| !self.is_narrow(*path))
                 .fold(0, |all, path| all | 1 << path.0);
             let until = now + self.config.timing.keepalive * 11 / 10;
-            self.beats.replaced = Some((paths & wide, until));
+            self.heartbeats.replaced = Some((paths & wide, until));
         }
-        self.beats.seq = self.beats.sends.next(now);
-        self.beats.at = now;
+        self.heartbeats.seq = self.heartbeats.sends.next(now);
+        self.heartbeats.at = now;
         for n in 0..self.config.paths.len() {
             // A heartbeat that is queued already leaves with this number.
             if paths & !self.outbox.paths() & (1 << n) != 0 {
-                self.beats.last[n] = Some(now);
+                self.heartbeats.last[n] = Some(now);
                 self.send(PathId::from_index(n));
             }
         }
@@ -284,7 +295,7 @@ impl Engine {
 
     /// Encodes the heartbeat for one path.
     pub(super) fn seal(&self, path: PathId) -> Frame {
-        let at = self.beats.at;
+        let at = self.heartbeats.at;
         let outside = self.outsiders();
         let file = &self.config.paths[path.index()];
         let core = Core {
@@ -292,13 +303,13 @@ impl Engine {
             path: operator::tag(&file.name),
             boot: self.boot.0,
             uptime: u64::try_from(at.as_millis()).unwrap_or(u64::MAX),
-            seq: self.beats.seq,
+            seq: self.heartbeats.seq,
             file_hash: self.config.file_hash,
             next: self.next_file(),
             ready: self.is_clear_of_file(),
             standing: self.standing(at),
             reachable: self.reaches_clients(at),
-            health: self.detection.wellness.reported,
+            health: self.detection.health_monitor.reported,
             mesh: self.mesh(),
             declared_dead: self.views.declared_dead().both(self.counted()),
             outstanding: self
@@ -323,7 +334,7 @@ impl Engine {
                 .map(|n| self.group_line(GroupId::from_index(n)))
                 .collect(),
         };
-        let registers = self.statements().chain(self.registers.in_turn(self.beats.seq));
+        let registers = self.statements().chain(self.registers.in_turn(self.heartbeats.seq));
         self.codec.seal(&core, self.echoes(path), registers, file.budget)
     }
 
@@ -352,22 +363,22 @@ impl Engine {
     /// The incarnations heard. Nodes at this path's other end come first, because only they fit on
     /// a narrow path. A candidate, which waits for its echo, comes before a second incarnation,
     /// which can miss one.
-    fn echoes(&self, path: PathId) -> impl Iterator<Item = Hears> + '_ {
-        let at = self.beats.at;
+    fn echoes(&self, path: PathId) -> impl Iterator<Item = Echo> + '_ {
+        let at = self.heartbeats.at;
         let near = move |node: &NodeId| self.config.paths[path.index()].ends.contains(*node);
         let nearest = self.others().filter(near);
         let farther = self.others().filter(move |node| !near(node));
-        let incarnations = nearest.chain(farther).filter_map(move |node| self.echo_life(at, node));
+        let incarnations = nearest.chain(farther).filter_map(move |node| self.echo_for(at, node));
         let own = self.echo_candidate(at, self.config.me);
         let candidates = self.others().filter_map(move |node| self.echo_candidate(at, node));
         let first = incarnations.clone().take(1);
         first.chain(candidates).chain(own).chain(incarnations.skip(1))
     }
 
-    fn echo_life(&self, at: Now, node: NodeId) -> Option<Hears> {
+    fn echo_for(&self, at: Now, node: NodeId) -> Option<Echo> {
         let peer = &self.detection.peers[node.index()];
         let incarnation = peer.incarnation.as_ref()?;
-        Some(Hears {
+        Some(Echo {
             node,
             boot: incarnation.boot.0,
             heard: incarnation.heard,
@@ -383,14 +394,15 @@ impl Engine {
         up.fold(0, |all, (n, _)| all | 1 << n)
     }
 
-    fn echo_candidate(&self, at: Now, node: NodeId) -> Option<Hears> {
+    fn echo_candidate(&self, at: Now, node: NodeId) -> Option<Echo> {
         let candidates = if node == self.config.me {
             &self.detection.twin.candidates
         } else {
             &self.detection.peers[node.index()].candidates
         };
-        let candidate = candidates.in_turn(self.beats.seq, at, 2 * self.config.timing.deadtime)?;
-        Some(Hears {
+        let candidate =
+            candidates.in_turn(self.heartbeats.seq, at, 2 * self.config.timing.deadtime)?;
+        Some(Echo {
             node,
             boot: candidate.boot.0,
             heard: candidate.heard,

@@ -7,7 +7,7 @@
 
 use heapless::Vec;
 use kodo_engine::config::{Exclusivity, Resource};
-use kodo_engine::{Now, ResourceId, limits as engine, reload};
+use kodo_engine::{Now, ResourceId, limits as engine, staging};
 use kodo_netstack::config::{VipConfig, Vips};
 use kodo_resource::vip::Cue;
 
@@ -266,7 +266,7 @@ fn put_at<T, const N: usize>(table: &mut Vec<T, N>, at: usize, item: T) -> Resul
 impl Node {
     /// Stages a cluster file that [`Config::assign_slots`] has arranged.
     pub(crate) fn stage(&mut self, token: Token, next: &Config) {
-        let busy = self.has_lost_addresses().then_some(Unfit::Engine(reload::Unfit::Busy));
+        let busy = self.has_lost_addresses().then_some(Unfit::Engine(staging::Unfit::Busy));
         let staged = busy
             .map_or_else(|| next.suits(&self.config), Err)
             .and_then(|()| self.engine.stage(self.now, &next.engine).map_err(Unfit::Engine));
@@ -301,7 +301,7 @@ impl Node {
         Ok(())
     }
 
-    /// Takes the news that the files of a service were replaced, which lifts the bans of groups
+    /// Records that the files of a service were replaced, which lifts the bans of groups
     /// that failed here. Drain [`Node::poll`] afterwards.
     pub fn files_replaced(&mut self, now: Now) {
         assert!(now >= self.now, "time went back");
@@ -309,7 +309,7 @@ impl Node {
         self.engine.handle_new_files(now);
     }
 
-    /// Takes the news that the files of services are being loaded, or no longer are. A node that
+    /// Records that the files of services are being loaded, or no longer are. A node that
     /// has just booted does not join the cluster meanwhile. Drain [`Node::poll`] afterwards.
     pub fn files_loading(&mut self, now: Now, loading: bool) {
         assert!(now >= self.now, "time went back");

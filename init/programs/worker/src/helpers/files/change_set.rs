@@ -1,4 +1,4 @@
-//! Tracks the file content that an update needs. A root's files are known only once its index has
+//! Tracks the file content that a change needs. A root's files are known only once its index has
 //! arrived.
 
 use std::collections::HashSet;
@@ -14,7 +14,7 @@ use super::plan::Plan;
 use super::store::{Store, Wanted};
 use super::{Host, root};
 
-pub(super) struct Update {
+pub(super) struct ChangeSet {
     pub(super) plan: Arc<Plan>,
     pub(super) wanted: Wanted,
     /// The content of the previous versions. Nothing waits for it.
@@ -27,8 +27,8 @@ pub(super) struct Update {
     pub(super) has_grown: bool,
 }
 
-impl Update {
-    pub(super) fn new(plan: Plan, in_image: HashSet<Id>) -> Update {
+impl ChangeSet {
+    pub(super) fn new(plan: Plan, in_image: HashSet<Id>) -> ChangeSet {
         let services = || plan.services.iter();
         let files =
             services().flat_map(|service| &service.listing).flat_map(|listing| &listing.entries);
@@ -46,15 +46,15 @@ impl Update {
                     .map(|index| (index.id, own.service.clone()))
             })
             .collect();
-        Update { plan: Arc::new(plan), wanted, spare, in_image, unread, has_grown: true }
+        ChangeSet { plan: Arc::new(plan), wanted, spare, in_image, unread, has_grown: true }
     }
 
-    /// Whether all indexes have been read, so that `wanted` lists every file of the update.
+    /// Whether all indexes have been read, so that `wanted` lists every file of the change.
     pub(super) fn is_known(&self) -> bool {
         self.unread.iter().all(|(index, _)| !self.wanted.contains_key(index))
     }
 
-    /// The file with this id, in this update or among the previous versions.
+    /// The file with this id, in this change or among the previous versions.
     pub(super) fn entry(&self, id: &Id) -> Option<&Entry> {
         self.wanted.get(id).or(self.spare.get(id))
     }
@@ -70,7 +70,7 @@ impl Update {
         Message::Want(transfer::pieces(store.missing(&self.wanted)).next().unwrap_or_default())
     }
 
-    /// Stores the extents that belong to this update.
+    /// Stores the extents that belong to this change.
     pub(super) fn receive(
         &mut self,
         host: &Host,
@@ -120,7 +120,7 @@ impl Update {
     }
 
     /// Lists the content to write to the state partition, indexes first. The list is empty for an
-    /// inline update, which already contains its files.
+    /// inline change, which already contains its files.
     pub(super) fn to_store(&self) -> Vec<Range> {
         self.ranges(self.wanted.values())
     }
