@@ -16,8 +16,14 @@ fn secrets(secret: FileKind, path: &str) -> Result<String, LoadError> {
 fn network_examples_are_accepted_without_warnings() {
     let page = include_str!("../../../../docs/deploy/networks.md");
     let files = page.split("```toml\n").skip(1).map(|rest| rest.split_once("```").unwrap().0);
-    let paths = files.map(|text| {
-        let cluster = Cluster::parse("networks.md", text, &secrets);
+    let first = files.clone().next().unwrap();
+    let head = first.split_once("[[node]]").unwrap().0;
+    let tail = &first[first.find("[[service]]").unwrap()..];
+    let paths = files.map(|tables| {
+        let head = if tables.starts_with("schema") { "" } else { head };
+        let tail = if tables.contains("[[group]]") { "" } else { tail };
+        let text = [head, tables, tail].concat();
+        let cluster = Cluster::parse("networks.md", &text, &secrets);
         let cluster = cluster.unwrap_or_else(|errors| panic!("{errors:#?}\n{text}"));
         let warning = cluster.notes.iter().find(|note| note.severity == Severity::Warning);
         assert!(warning.is_none(), "{warning:#?}\n{text}");

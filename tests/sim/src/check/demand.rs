@@ -2,7 +2,7 @@
 //!
 //! A node must serve if it has the data, reaches the clients, and belongs to a *side*: nodes that
 //! all reach each other and may decide together. Only operators' settings are read from the nodes.
-//! The exceptions are the rows of "While a fault lasts" in `docs/deploy/split-brain.md`.
+//! The exceptions are the rows of "While a fault lasts" in `docs/internals/partitions.md`.
 
 use core::time::Duration;
 
