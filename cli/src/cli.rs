@@ -169,7 +169,7 @@ pub(crate) enum Command {
     /// Shows each server's state, weight and connections, and why it was removed. A drain survives
     /// a failover, like `standby`.
     Balancer(balancer::Arguments),
-    /// Show the certificates from ACME, with their expiry and next command; or renew one now.
+    /// Show the certificates from ACME, with their expiry and next order; or renew one now.
     #[command(alias = "certificates")]
     Certificate(certificate::Arguments),
     /// Clear a group's failure counts and bans, so that all nodes may run it again.
@@ -284,7 +284,7 @@ pub(crate) enum Command {
     /// Install a new image on one node after the other, while the cluster serves.
     ///
     /// For nodes that booted from a kodo.img, or with --served over the network. Standbys go first,
-    /// unless --node gives a command. Each node receives the image in its spare slot, hands its
+    /// unless --node gives an order. Each node receives the image in its spare slot, hands its
     /// groups over, and reboots, but only if the other nodes can serve alone. When it has been
     /// healthy for 20 s, the image is confirmed and the next node follows. Otherwise the node rolls
     /// back, and the update ends. To finish an interrupted update, run the same command again.

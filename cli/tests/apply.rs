@@ -546,7 +546,7 @@ fn only_missing_files_of_a_large_site_are_sent_and_only_confirmed_storage_is_cla
     let (code, text) = kodo(&[&one, &two], &["apply", "--yes"], &file);
     assert_eq!(code, 1, "{text}");
     for says in [
-        "the update is active, but a state partition does not keep it",
+        "the change is active, but a state partition does not keep it",
         "node1: sent 1025 kB of files\n",
         "node2: web passed its check command, and is healthy",
         "\nKept through a power loss on node1.\n",
@@ -572,7 +572,7 @@ fn failed_trial_on_the_standby_leaves_the_active_node_alone() {
     let (code, text) = kodo(&[&one, &two], &["apply", "--yes"], &file);
     assert_eq!(code, 1, "{text}");
     assert!(
-        text.contains("node2: service web: unknown directive\nThe update was not applied"),
+        text.contains("node2: service web: unknown directive\nThe change was not applied"),
         "{text}"
     );
     for (node, tries) in [(one, false), (two, true)] {

@@ -82,7 +82,7 @@ fn read(bytes: &[u8]) -> Result<Needs, String> {
 fn text(bytes: &[u8]) -> Result<String, String> {
     let text = bytes.split(|byte| *byte == 0).next().unwrap_or_default();
     let text = String::from_utf8(text.to_vec());
-    text.map_err(|_| "it is damaged: a name is no text".into())
+    text.map_err(|_| "it is damaged: a name is not valid UTF-8".into())
 }
 
 #[cfg(test)]

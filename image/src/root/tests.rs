@@ -226,7 +226,7 @@ fn what_cannot_start_is_refused() {
     for (command, directory, why) in [
         ("/bin/gone", "/", "not in the root"),
         ("/lib/a/mod_x.so", "/", "not executable"),
-        ("/usr/bin", "/", "no file"),
+        ("/usr/bin", "/", "not a file"),
         ("/bin/run", "/gone", "no such directory"),
     ] {
         let error = startable(&root, &launch(command, directory), &[]).expect_err(why).to_string();

@@ -33,7 +33,11 @@ impl Script {
                 Ok(Some(command)) => lines.push((number, line.trim().to_owned(), command)),
                 Ok(None) => {}
                 Err(error) => {
-                    let _ = write!(mistakes, "\n  {name}:{number}: {error}");
+                    let _ = write!(
+                        mistakes,
+                        "\n  {name}:{number}: {}",
+                        error.to_string().replace('\n', "\n    ")
+                    );
                 }
             }
         }
@@ -79,7 +83,7 @@ mod tests {
     fn all_mistakes_are_told_at_once() {
         let message =
             Script::parse("s.lab", "power on all\ncut\n# fine\nfrob\n").unwrap_err().to_string();
-        assert!(message.contains("s.lab:2: `cut` needs a cable"), "{message}");
+        assert!(message.contains("s.lab:2: the following required"), "{message}");
         assert!(message.contains("s.lab:4: "), "{message}");
     }
 }

@@ -63,7 +63,7 @@ mod tests {
             ("0.5", Some("500ms")),
             (".25", Some("250ms")),
             ("1.5min", Some("90s")),
-            ("1500ms", Some("1500ms")),
+            ("1500ms", Some("1.5s")),
             ("2MIN", Some("2min")),
             ("10m", Some("10min")),
             ("300us", Some("1ms")),

@@ -178,7 +178,7 @@ fn keepalived_with_udp_and_a_script() {
         tables(&text, "balancer"),
         [
             "balancer: name=udp-123 vip=vip port=123 protocol=udp forward=direct schedule=wlc",
-            "probe: interval=60s timeout=5s",
+            "probe: interval=1min timeout=5s",
             "server: address=172.26.0.31",
             "probe: kind=udp",
             "server: address=172.26.0.32",

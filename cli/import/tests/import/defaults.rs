@@ -15,7 +15,7 @@ fn keepalived_checks_every_minute_and_wants_2xx() {
         + "virtual_server 10.4.0.9 80 {\n lb_kind DR\n protocol TCP\n real_server 10.4.0.21 80 {\n HTTP_GET {\n url {\n path /up\n }\n }\n }\n}\n";
     has(
         &tables(&text_of(&[("keepalived.conf", &text)]), "balancer").concat(),
-        &["status=2xx", "interval=60s"],
+        &["status=2xx", "interval=1min"],
     );
 }
 

@@ -94,7 +94,7 @@ fn times_are_no_quicker_than_they_were() {
     assert_eq!(timing(""), "keepalive = \"1s\" deadtime = \"30s\"");
     assert_eq!(
         timing("keepalive 0.5\ndeadtime 2500ms\n"),
-        "keepalive = \"500ms\" deadtime = \"2500ms\""
+        "keepalive = \"500ms\" deadtime = \"2.5s\""
     );
     assert_eq!(timing("keepalive 2\nDeadtime 3\n"), "keepalive = \"750ms\" deadtime = \"3s\"");
     // The limits of a watchdog must not change the other times.
@@ -111,7 +111,7 @@ fn times_are_no_quicker_than_they_were() {
     has(
         &text,
         &[
-            "stop_timeout = \"60s\"   # Heartbeat had no timeout",
+            "stop_timeout = \"1min\"   # Heartbeat had no timeout",
             "[timing]   # REPLACE: ha.cf was not given",
             "deadtime = \"30s\"",
         ],

@@ -278,7 +278,7 @@ fn actions_have_as_long_as_they_had() {
 
 #[test]
 fn a_cluster_on_heartbeat_has_its_times() {
-    has(&made(&cib("", "")), &["`token`", "deadtime = \"6600ms\""]);
+    has(&made(&cib("", "")), &["`token`", "deadtime = \"6.6s\""]);
     let heartbeat = r#"<nvpair id="h" name="cluster-infrastructure" value="Heartbeat"/>"#;
     has(&made(&cib(heartbeat, "")), &["# REPLACE: ha.cf was not given", "deadtime = \"30s\""]);
 }

@@ -228,7 +228,7 @@ fn with_volume(ops: &str, more: &str) -> String {
 
 #[test]
 fn a_volume_keeps_its_timeouts_within_its_limits() {
-    let keys = "start_timeout = \"12min\"\nstop_timeout = \"60s\"";
+    let keys = "start_timeout = \"12min\"\nstop_timeout = \"1min\"";
     has(&with_volume("op start timeout=720 op stop timeout=1min", ""), &[keys, "failure_timeout"]);
     has(
         &with_volume("", "op_defaults timeout=720s"),

@@ -37,7 +37,7 @@ impl From<&status::Status> for Status {
             active: None,
             image: None,
             devices: Vec::new(),
-            health_cause: node.health_cause.to_string(),
+            illness: node.health_cause.to_string(),
             reachable: node.reachable,
             address_conflicts: node.strangers.iter().map(conflict).collect(),
             witness: node.witness.as_ref().map(Witness::from),

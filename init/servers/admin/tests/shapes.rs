@@ -317,7 +317,7 @@ fn every_fault_is_a_concern_and_says_where() {
         ),
         (
             "www may not run on node1 at present: it failed there; fix the cause, then \
-             `kodo cleanup www`, or wait 540 s",
+             `kodo cleanup www`, or wait 9 min",
             |s| bar(s, Bar::Failed(Now::from_secs(540))),
         ),
         (
@@ -385,7 +385,7 @@ fn every_fault_is_a_concern_and_says_where() {
         ("node1 has no usable replica of data: see its log", |s| {
             copy(s, ReplicaState::Unusable);
         }),
-        ("data is being copied to node1: 43 % done, 540 s left", |s| {
+        ("data is being copied to node1: 43 % done, 9 min left", |s| {
             let left = Some(Now::from_secs(540));
             copy(s, ReplicaState::Unusable).facts.resync = Some(Resync { done: 43, left });
         }),

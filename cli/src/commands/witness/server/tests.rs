@@ -90,8 +90,8 @@ fn a_split_reads_like_a_story() {
     assert_eq!(
         room.read(),
         [
-            "info web: node1 connected from 192.168.0.18:5581; a vote for it lasts 2.0 s",
-            "info web: node2 connected from 192.168.0.19:5581; a vote for it lasts 2.0 s",
+            "info web: node1 connected from 192.168.0.18:5581; a vote for it lasts 2 s",
+            "info web: node2 connected from 192.168.0.19:5581; a vote for it lasts 2 s",
         ]
     );
     assert!(room.ask(&mut one, true) && !room.ask(&mut two, true));
@@ -100,7 +100,7 @@ fn a_split_reads_like_a_story() {
         room.read(),
         [
             "ALERT web: votes for node1 from now on",
-            "warn web: node2 is refused: node1 has the vote, for 2.0 s more",
+            "warn web: node2 is refused: node1 has the vote, for 2 s more",
         ]
     );
     room.pass(2_000);
@@ -110,7 +110,7 @@ fn a_split_reads_like_a_story() {
         room.read(),
         [
             "ALERT web: votes for node2 from now on",
-            "warn web: node1 is refused: node2 has the vote, for 2.0 s more",
+            "warn web: node1 is refused: node2 has the vote, for 2 s more",
         ]
     );
 }
@@ -124,7 +124,7 @@ fn a_restart_refuses_until_the_hold_off_is_over() {
     assert_eq!(
         room.read(),
         [
-            "info web: node1 connected from 192.168.0.18:5581; a vote for it lasts 2.0 s",
+            "info web: node1 connected from 192.168.0.18:5581; a vote for it lasts 2 s",
             "warn web: node1 is refused for 20 s more: this witness has just started and may have \
              forgotten a vote",
         ]

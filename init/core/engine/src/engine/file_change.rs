@@ -297,7 +297,7 @@ impl Engine {
     }
 
     /// Follows the command for a file: activates a file that the view already runs, and withdraws
-    /// an command that takes too long.
+    /// a command that takes too long.
     pub(super) fn switch(&mut self, now: Now) {
         self.watch_files(now);
         if self.is_called_for() {

@@ -62,8 +62,8 @@ pub(super) fn check_node(status: &Status, node: &Node, concerns: &mut Vec<Proble
         );
     }
     // Heartbeats carry only the colour, not the reason. The node's report adds that.
-    let why = if name == own && !status.health_cause.is_empty() {
-        format!(": {}", status.health_cause)
+    let why = if name == own && !status.illness.is_empty() {
+        format!(": {}", status.illness)
     } else {
         String::new()
     };

@@ -61,7 +61,7 @@ pub struct Status {
     pub view: Option<View>,
     /// Why this node is unhealthy: the reading and its limit. Empty when it is healthy.
     #[serde(default)]
-    pub health_cause: String,
+    pub illness: String,
     /// Whether this node reaches the public network, as far as known.
     pub reachable: bool,
     /// Cluster addresses for which a machine outside the cluster answers, as this node sees it.

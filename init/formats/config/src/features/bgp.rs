@@ -301,7 +301,7 @@ mod tests {
     #[test]
     fn what_cannot_work_is_refused() {
         for (is_shared, old, new, why) in [
-            (false, "peer = \"10.0.2.1\"", "peer = \"10.0.1.1\"", "no neighbour of node2"),
+            (false, "peer = \"10.0.2.1\"", "peer = \"10.0.1.1\"", "not a neighbour of node2"),
             (false, "203.0.113.80/32", "2001:db8::80/128", "has no IPv6 peer"),
             (false, "203.0.113.80/32", "203.0.113.80/24", "single addresses"),
             (false, "203.0.113.80/32", "10.0.1.80/32", "in a network of node1"),

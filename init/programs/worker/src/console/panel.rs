@@ -1,12 +1,12 @@
 //! The status panel: the state of the node on one screen, in plain ANSI.
 
 use std::fmt::Write;
+use std::time::Duration;
 
 use kodo_api::Problem;
 use kodo_engine::surface::{Health, PathState};
 use kodo_node::status::{DiskStatus, GroupState, GroupStatus, NodeRole, NodeStatus, Status};
 use kodo_processes::console::{Link, Machine, PortState};
-use kodo_settings::time::Rounded;
 
 use super::printable;
 use super::wrap::wrap;
@@ -98,7 +98,7 @@ fn summary(status: &Status, machine: &Machine, problems: &[Problem]) -> Vec<Stri
         status.cluster,
         status.node,
         role(status.role),
-        Rounded(status.uptime)
+        uptime(status.uptime)
     ));
     let image =
         machine.image.as_ref().map(|image| format!("  image {}  slot {}", image.image, image.slot));
@@ -247,6 +247,18 @@ fn state(state: GroupState) -> (&'static str, &'static str) {
         GroupState::Started => (GREEN, "started"),
         GroupState::Stopping => (YELLOW, "stopping"),
         GroupState::Blocked => (RED, "blocked"),
+    }
+}
+
+/// Two units, so that the screen visibly changes while the node runs.
+fn uptime(time: Duration) -> String {
+    let seconds = time.as_secs();
+    let hours = seconds / 3600 % 24;
+    let minutes = seconds / 60 % 60;
+    match (seconds / 86_400, hours) {
+        (0, 0) => format!("{minutes} min {} s", seconds % 60),
+        (0, _) => format!("{hours} h {minutes} min"),
+        (days, _) => format!("{days} d {hours} h"),
     }
 }
 

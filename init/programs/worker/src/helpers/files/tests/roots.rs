@@ -87,7 +87,7 @@ fn root_takes_only_new_content_and_returns_from_the_disk_or_a_peer() {
     }
     let large = vec![2; 300 << 10];
     let refusal = deploy(&mut node, 2, &[file("large", 0, &large)], &large).unwrap_err();
-    assert!(refusal.contains("room for 252 kB") && refusal.contains("kodo change"), "{refusal}");
+    assert!(refusal.contains("room for 252 kB") && refusal.contains("kodo update"), "{refusal}");
 }
 
 #[test]
