@@ -1,8 +1,8 @@
 //! Adds history and completion to the prompt's line of input.
 
-use ratatui::crossterm::event::{Event, KeyCode, KeyEvent};
-use tui_input::Input;
+use ratatui::crossterm::event::{Event, KeyCode, KeyEvent, KeyModifiers};
 use tui_input::backend::crossterm::EventHandler as _;
+use tui_input::{Input, InputRequest};
 
 /// The effect of a key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -27,7 +27,15 @@ pub(super) struct Editor {
 impl Editor {
     /// Handles a key. `words` returns the completions for the word at a position of the line.
     pub(super) fn key(&mut self, key: KeyEvent, words: impl Fn(usize) -> Vec<String>) -> Edit {
+        let control = key.modifiers.contains(KeyModifiers::CONTROL);
         match key.code {
+            // These three keys work as in a shell. `Input` has other meanings for them.
+            KeyCode::Char('d') if control => _ = self.line.handle(InputRequest::DeleteNextChar),
+            KeyCode::Char('u') if control => self.replace_left(""),
+            KeyCode::Char('w') if control => {
+                let left = self.left();
+                self.replace_left(split_last_word(left.trim_end()).0);
+            }
             KeyCode::Enter => {
                 let line = self.line.value_and_reset();
                 if !line.trim().is_empty() && self.history.last() != Some(&line) {
@@ -45,10 +53,20 @@ impl Editor {
         Edit::Edited
     }
 
-    /// Completes the last word of the line, as far as all candidates agree.
+    /// The text before the cursor.
+    fn left(&self) -> String {
+        self.line.value().chars().take(self.line.cursor()).collect()
+    }
+
+    fn replace_left(&mut self, left: &str) {
+        let right: String = self.line.value().chars().skip(self.line.cursor()).collect();
+        self.line = Input::new(format!("{left}{right}")).with_cursor(left.chars().count());
+    }
+
+    /// Completes the word before the cursor, as far as all candidates agree.
     fn complete(&mut self, words: impl Fn(usize) -> Vec<String>) -> Edit {
-        let text = self.line.value();
-        let (before, typed) = text.split_at(text.rfind(' ').map_or(0, |blank| blank + 1));
+        let left = self.left();
+        let (before, typed) = split_last_word(&left);
         let mut candidates = words(before.split_whitespace().count());
         candidates.retain(|word| word.starts_with(typed));
         candidates.sort();
@@ -64,9 +82,13 @@ impl Editor {
         if completed == typed {
             return Edit::Choices(candidates);
         }
-        self.line = Input::new(format!("{before}{completed}"));
+        self.replace_left(&format!("{before}{completed}"));
         Edit::Edited
     }
+}
+
+fn split_last_word(text: &str) -> (&str, &str) {
+    text.split_at(text.rfind(' ').map_or(0, |blank| blank + 1))
 }
 
 /// Shows the next line of `from`, and keeps the present one in `to`.
@@ -102,6 +124,17 @@ mod tests {
         use KeyCode::{Down, Up};
         for (key, line) in [(Up, "two"), (Up, "one"), (Up, "one"), (Down, "two"), (Down, "thr")] {
             press(&mut editor, key);
+            assert_eq!(editor.line.value(), line);
+        }
+    }
+
+    #[test]
+    fn control_keys_edit_at_the_cursor() {
+        let mut editor = Editor::default();
+        write(&mut editor, "power cut lan-node1 5s");
+        editor.line = editor.line.clone().with_cursor(19);
+        for (key, line) in [('w', "power cut  5s"), ('d', "power cut 5s"), ('u', "5s")] {
+            editor.key(KeyEvent::new(KeyCode::Char(key), KeyModifiers::CONTROL), |_| Vec::new());
             assert_eq!(editor.line.value(), line);
         }
     }

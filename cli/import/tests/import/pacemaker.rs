@@ -309,11 +309,11 @@ fn corosync_says_how_soon_a_node_was_dead() {
         line.map(str::to_owned)
     };
     for (totem, nodes, deadtime) in [
-        ("", 2, "6600ms"),
+        ("", 2, "6.6s"),
         ("token: 10000", 2, "22s"),
         ("token: 10000\n consensus: 15000", 2, "25s"),
         ("token: 10000\n token_coefficient: 1000", 4, "26400ms"),
-        ("# token: 10000", 2, "6600ms"),
+        ("# token: 10000", 2, "6.6s"),
     ] {
         let line = format!("deadtime = \"{deadtime}\"");
         assert_eq!(timing(totem, nodes), Some(line), "{totem}");

@@ -232,7 +232,7 @@ fn a_volume_keeps_its_timeouts_within_its_limits() {
     has(&with_volume("op start timeout=720 op stop timeout=1min", ""), &[keys, "failure_timeout"]);
     has(
         &with_volume("", "op_defaults timeout=720s"),
-        &[keys, "disk: the timeout of 12min", "`stop_timeout` is at most 60s"],
+        &[keys, "disk: the timeout of 12min", "`stop_timeout` is at most 1min"],
     );
     has(&with_volume("op start timeout=30s", ""), &["disk: the timeout of 30s", "it stays 60s"]);
     lacks(&with_volume("", ""), &["start_timeout", "stop_timeout"]);
